@@ -17,6 +17,7 @@ mod head;
 mod long_target;
 mod pacing;
 mod permits;
+mod presence;
 mod proxied;
 mod refusal;
 mod streaming;
@@ -49,6 +50,7 @@ pub use handoff::HandoffChannel;
 pub use head::http_date;
 pub use hyper::http::request::Parts as RequestHead;
 pub use long_target::LongQuery;
+pub use presence::ClientPresence;
 pub use refusal::HttpRefusal;
 pub use traffic::report_traffic;
 
@@ -112,6 +114,11 @@ pub trait HttpService: 'static {
         _request: &HttpRequest,
     ) -> Option<QueuedRequest<'a>> {
         None
+    }
+
+    /// Whether this request gets a [`ClientPresence`].
+    fn watches_client(&self, _context: &Self::Context) -> bool {
+        false
     }
 
     /// Responds to an admitted request.

@@ -67,6 +67,7 @@ const SOURCE_ROOTS: [&str; 15] = [
 const BELOW_ADMIN_SERVER: &[&str] = &[
     "AdminNode",
     "ProposalError",
+    "ProposalOutcome",
     "audit",
     "catalog",
     "config_checks",

@@ -20,7 +20,7 @@ mod support;
 mod version;
 mod write;
 
-pub use command::{ConfigBatch, ConfigCommand, ConfigCondition, GrayChange};
+pub use command::{ConfigBatch, ConfigCommand, ConfigCondition, GrayChange, in_batches};
 pub use edit::memory_for_new_entries;
 pub use entry::{ConfigAttributes, ConfigEntry, EntryLayout, EntryRecord, KeptAttributes};
 pub use entry_map::ConfigChange;

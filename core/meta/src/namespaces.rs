@@ -1,13 +1,64 @@
-//! The Nacos namespaces that were created, stored in the admin settings.
+//! Nacos namespaces: what an id means, which ids may be created, and those that were, in the admin settings.
 
 use rollcall_protocol::model::names::DataInfoId;
-use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
+use rollcall_protocol::nacos::tools::namespace_name;
+use rollcall_protocol::nacos::tools::namespaces::{NamespaceInfo, check_id};
 
+use super::config_store::{ConfigKey, ConfigStore, DEFAULT_NAMESPACE};
 use super::state::StorageFull;
 use super::{MetaCommand, MetaState};
 
 /// The group under which namespaces are stored in the admin settings.
 const STORE_GROUP: &str = "NACOS_NAMESPACE";
+
+/// The names that Nacos takes for the default namespace, in upper or lower case.
+pub const DEFAULT_ALIASES: [&str; 2] = [DEFAULT_NAMESPACE, "null"];
+
+/// Why no namespace can be created with an id.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnusableId {
+    /// The id is too long, or has a character that is not allowed.
+    #[error("{0}")]
+    Invalid(String),
+    /// Config or naming clients mean the default namespace by it.
+    #[error("namespace {0} already exists: clients take this id for the default namespace")]
+    Default(String),
+}
+
+/// Whether an id is another name of the default namespace.
+#[inline]
+pub fn is_alias(id: &str) -> bool {
+    id != DEFAULT_NAMESPACE && DEFAULT_ALIASES.iter().any(|it| it.eq_ignore_ascii_case(id))
+}
+
+/// The namespace of config entries that a client or an operator means by an id. An alias that has
+/// entries of its own means those, so that they stay reachable.
+#[inline]
+pub fn resolve<'a>(store: &ConfigStore, given: &'a str) -> &'a str {
+    let given = given.trim();
+    if given.is_empty() || is_alias(given) && !store.has_namespace(given) {
+        DEFAULT_NAMESPACE
+    } else {
+        given
+    }
+}
+
+/// The key in the namespace that [`resolve`] returns.
+pub fn resolve_key(store: &ConfigStore, key: ConfigKey) -> ConfigKey {
+    match resolve(store, key.namespace()) {
+        DEFAULT_NAMESPACE => key.in_default_namespace(),
+        _ => key,
+    }
+}
+
+/// Checks the id of a namespace to create, whichever way the request arrives.
+pub fn check_new_id(id: &str) -> Result<(), UnusableId> {
+    check_id(id).map_err(UnusableId::Invalid)?;
+    if is_alias(id) || namespace_name(id) == DEFAULT_NAMESPACE {
+        return Err(UnusableId::Default(id.to_owned()));
+    }
+    Ok(())
+}
 
 /// The id under which a namespace is stored.
 pub fn id(namespace: &str) -> DataInfoId {
@@ -54,6 +105,15 @@ fn version(settings: &MetaState, id: &DataInfoId) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_name_of_the_default_namespace_can_be_created() {
+        for id in ["public", "Public", "PUBLIC", "null", "NULL", "DEFAULT_INSTANCE_ID"] {
+            assert_eq!(check_new_id(id), Err(UnusableId::Default(id.to_owned())));
+        }
+        assert!(matches!(check_new_id("a b"), Err(UnusableId::Invalid(_))));
+        assert_eq!(check_new_id("public-2"), Ok(()));
+    }
 
     #[test]
     fn the_first_of_two_concurrent_creations_wins_and_a_removed_id_can_be_used_again() {

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use crate::limits;
 use crate::meta::config_store::{
     ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigPart,
-    ConfigStore, DEFAULT_NAMESPACE, GrayChange, GrayClient, GrayRule, KeptAttributes,
-    declared_address_list,
+    ConfigStore, GrayChange, GrayClient, GrayRule, KeptAttributes, declared_address_list,
 };
+use crate::meta::namespaces;
 use crate::model::names::Name;
 use crate::protocol::nacos::config_store::{ConfigName, ConfigPublish, response};
 
@@ -26,8 +26,6 @@ pub use search::{ConfigFilter, ConfigSearch};
 
 /// The formats that Nacos knows. It stores any other as the first.
 const KINDS: [&str; 8] = ["text", "properties", "xml", "json", "html", "yaml", "toml", "unset"];
-/// The names that Nacos takes for the default namespace, in upper or lower case.
-const DEFAULT_ALIASES: [&str; 2] = [DEFAULT_NAMESPACE, "null"];
 
 /// The result of a write that was not refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,19 +87,7 @@ pub fn key_of(name: &ConfigName) -> Result<ConfigKey, Refusal> {
 
 /// The entry that a client means by a name.
 pub fn key_in(store: &ConfigStore, name: &ConfigName) -> Result<ConfigKey, Refusal> {
-    Ok(ConfigKey::new(namespace_in(store, &name.tenant), &name.group, &name.data_id)?)
-}
-
-/// The namespace that a client means. One such as `Public` that has entries of its own stays reachable.
-pub fn namespace_in<'a>(store: &ConfigStore, given: &'a str) -> &'a str {
-    let given = given.trim();
-    let is_alias = given != DEFAULT_NAMESPACE
-        && DEFAULT_ALIASES.iter().any(|it| it.eq_ignore_ascii_case(given));
-    if given.is_empty() || is_alias && !store.has_namespace(given) {
-        DEFAULT_NAMESPACE
-    } else {
-        given
-    }
+    Ok(ConfigKey::new(namespaces::resolve(store, &name.tenant), &name.group, &name.data_id)?)
 }
 
 /// What a request leaves as it is. Nacos resets the other attributes if they are omitted.

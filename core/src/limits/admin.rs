@@ -4,6 +4,11 @@ use std::time::Duration;
 
 /// Maximum number of config entries in one page of a list, and in one request of an import.
 pub const CONFIG_REQUEST_ENTRIES_MAX: usize = 1_000;
+/// How often an import tries to write an entry that others keep changing.
+pub const CONFIG_IMPORT_ATTEMPTS_MAX: usize = 4;
+/// Maximum number of entries whose attributes an import changes in turn with the console's editor.
+/// Each takes a commit of its own.
+pub const CONFIG_IMPORT_EDITS_MAX: usize = 64;
 /// Maximum size of an admin request that carries config entries. It holds the largest entry
 /// in Base64, and fits in the memory that a port has for requests.
 pub const CONFIG_REQUEST_BYTES_MAX: usize = super::CONFIG_CONTENT_BYTES_MAX / 4 * 7;

@@ -22,8 +22,8 @@ use super::permits::HttpPermit;
 use super::refusal::Cutoff;
 use super::transport::{ConnectionOrigin, HttpPhase, HttpProgress, HttpTransport};
 use super::{
-    Admitted, HttpBody, HttpRefusal, HttpRequest, HttpResponse, HttpService, Interrupted,
-    LongQuery, RequestHead, head, long_target, proxied,
+    Admitted, ClientPresence, HttpBody, HttpRefusal, HttpRequest, HttpResponse, HttpService,
+    Interrupted, LongQuery, RequestHead, head, long_target, proxied,
 };
 use crate::buffer_budget::reserve_transfer;
 
@@ -120,7 +120,7 @@ impl<S: HttpService> Exchanges<'_, S> {
         if !unread_for.is_zero() {
             head.extensions.insert(super::UnreadFor(unread_for));
         }
-        let request = HttpRequest { head, body, peer, local: self.origin.local, is_tls };
+        let mut request = HttpRequest { head, body, peer, local: self.origin.local, is_tls };
         let has_waited = match self.service.queue(&context, &request) {
             Some(queued) => match queued.await {
                 Ok(()) => true,
@@ -132,6 +132,12 @@ impl<S: HttpService> Exchanges<'_, S> {
         if (has_waited || !request.head.method.is_safe()) && self.transport.is_abandoned() {
             let reason = "the client closed the connection while its request was waiting";
             return Err(HttpRefusal::new(StatusCode::REQUEST_TIMEOUT, reason));
+        }
+        if self.service.watches_client(&context) {
+            let presence = ClientPresence::default();
+            request.head.extensions.insert(presence.clone());
+            let response = self.service.answer(context, request);
+            return Ok(Box::pin(presence.watch(self.transport, response)).await);
         }
         Ok(self.service.answer(context, request).await)
     }

@@ -4,6 +4,7 @@ mod deferred;
 mod handoffs;
 mod handshakes;
 mod heads;
+mod presence;
 mod queued;
 mod scripted;
 

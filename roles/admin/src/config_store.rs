@@ -18,11 +18,11 @@ use std::time::Duration;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_core::meta::MetaRefusal;
 use rollcall_core::meta::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
     ConfigStore, ConfigWrite, GrayRule, KeptAttributes,
 };
+use rollcall_core::meta::{MetaRefusal, namespaces};
 use rollcall_io::executor::rt;
 
 use super::auth::config_store_rights::ConfigRights;
@@ -66,12 +66,17 @@ pub(super) struct ConfigEdit {
 /// The result of an edit.
 pub(super) struct StoredEdit {
     pub(super) entry: Arc<ConfigEntry>,
-    /// False if the entry already was the same.
+    /// False if the entry already was the same, and the caller may read it.
     pub(super) is_changed: bool,
 }
 
 /// The key in the parameters `namespace`, `group` and `dataId`.
-pub(super) fn key_in(params: &Params) -> Result<ConfigKey, ApiError> {
+pub(super) fn key_in(node: &dyn AdminNode, params: &Params) -> Result<ConfigKey, ApiError> {
+    Ok(namespaces::resolve_key(node.meta().configs(), literal_key_in(params)?))
+}
+
+/// Like [`key_in`], but an alias of the default namespace stays as it is.
+fn literal_key_in(params: &Params) -> Result<ConfigKey, ApiError> {
     // `null` is a valid name, so these are not read with `Params::value`.
     let part = |name| params.raw(name).unwrap_or_default().trim();
     if part("dataId").is_empty() {
@@ -177,6 +182,7 @@ impl ConfigEditor<'_> {
         edit: ConfigEdit,
     ) -> Result<StoredEdit, ApiError> {
         self.rights.check_write(key)?;
+        self.check_condition(key, &edit.expected)?;
         let current = edit.base(self.node, key);
         let entry = Arc::new(edit.to_entry(key, current.as_deref(), self.node.wall_ms())?);
         // This node may not have the latest attributes.
@@ -198,12 +204,13 @@ impl ConfigEditor<'_> {
         let write = ConfigWrite::new(put, self.author.clone(), self.node.wall_ms()).keeping(kept);
         let is_changed =
             self.commit_write(ConfigWrite { seen: edit.seen, ..write }, &conflict).await? > 0;
-        Ok(StoredEdit { entry, is_changed })
+        Ok(StoredEdit { entry, is_changed: is_changed || !self.rights.may_read(key) })
     }
 
     /// Deletes an entry with its gray versions. It must exist, and must have the MD5 if one is given.
     pub(super) async fn remove(&self, key: &ConfigKey, md5: Option<&str>) -> Result<(), ApiError> {
         self.rights.check_write(key)?;
+        self.check_condition(key, &condition(md5, false)?)?;
         let has_gray = self.node.meta().configs().gray_versions(key).next().is_some();
         let command = match md5.map(|it| it.to_ascii_lowercase().into()) {
             _ if has_gray => {
@@ -217,6 +224,16 @@ impl ConfigEditor<'_> {
             0 => Err(no_such_entry(key)),
             _ => Ok(()),
         }
+    }
+
+    /// The outcome of a condition with an MD5 shows whether the caller has guessed the content.
+    fn check_condition(&self, key: &ConfigKey, expected: &ConfigCondition) -> Result<(), ApiError> {
+        let has_md5 = !matches!(expected, ConfigCondition::Any | ConfigCondition::Absent);
+        if has_md5 && !self.rights.may_read(key) {
+            let why = "a condition with an MD5 needs the permission to read the entry: the admin token, the role administer, or a key whose --read-config matches it";
+            return Err(ApiError::Forbidden { why });
+        }
+        Ok(())
     }
 
     /// Commits a command, and returns how many entries it changed. `conflict` is the error if its

@@ -333,6 +333,11 @@ impl HttpService for AdminPort {
         node_guard.refuse(Protocol::Admin, peer, &Refusal::new(kind, refusal.message.clone()));
     }
 
+    fn watches_client(&self, admitted_route: &AdmittedRoute) -> bool {
+        let route = admitted_route.found.route;
+        route.policy.carries_configs() && console::is_console_path(route.path)
+    }
+
     async fn answer(&self, admitted_route: AdmittedRoute, request: HttpRequest) -> HttpResponse {
         let is_powershell = powershell::is_from_powershell(&request.head.headers);
         let response = self.admin.serve_admitted(self.role, admitted_route, request).await;

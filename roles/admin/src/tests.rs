@@ -8,6 +8,7 @@ mod data;
 mod discovery;
 mod editor;
 mod health;
+mod import;
 mod meta;
 mod nacos;
 mod peers;
@@ -28,6 +29,7 @@ use rollcall_core::meta::{OffClient, RegistrationSide};
 use rollcall_core::model::clients::ClientSelector;
 use rollcall_core::model::names::CoreId;
 use rollcall_core::query::AdminCommand;
+use rollcall_io::executor::{WakeHandle, run_control};
 use rollcall_io::http::{Admitted, HttpRequest, HttpService};
 use serde_json::{Value, json};
 
@@ -70,6 +72,8 @@ struct TestPort {
     peer: SocketAddr,
     local: SocketAddr,
     is_tls: bool,
+    /// Handlers may wait for timers and threads.
+    has_executor: bool,
     headers: HeaderMap,
 }
 
@@ -81,6 +85,7 @@ impl TestPort {
             peer: at("127.0.0.1:40000"),
             local: at("127.0.0.1:9603"),
             is_tls: false,
+            has_executor: false,
             headers: HeaderMap::new(),
         }
     }
@@ -128,7 +133,8 @@ impl TestPort {
         };
         let response = match port.admit(&request.head, self.peer) {
             Ok(Admitted::Here { context: admitted, .. }) => {
-                run_ready(port.answer(admitted, request))
+                let response = async move { port.answer(admitted, request).await };
+                if self.has_executor { run_on_executor(response) } else { run_ready(response) }
             }
             Ok(Admitted::Handoff(_)) => panic!("nobody else answers"),
             Err(refusal) => *refusal,
@@ -146,6 +152,10 @@ pub(crate) fn run_ready<T>(future: impl Future<Output = T>) -> T {
         Poll::Ready(value) => value,
         Poll::Pending => panic!("the fake node answers at once"),
     }
+}
+
+fn run_on_executor<T: 'static>(future: impl Future<Output = T> + 'static) -> T {
+    run_control(&WakeHandle::new().expect("a descriptor"), |_| future).expect("an executor")
 }
 
 fn at(text: &str) -> SocketAddr {

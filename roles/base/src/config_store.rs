@@ -2,6 +2,7 @@
 //!
 //! The node's own configuration is in [`crate::config`].
 
+pub mod aliases;
 pub mod archive;
 pub mod bundle;
 pub mod feed;

@@ -170,6 +170,9 @@ fn version(job: &ImportJob<'_>, id: &DataInfoId, value: &str) -> u64 {
 fn values_of(catalog: &NacosCatalog) -> BTreeMap<DataInfoId, Arc<str>> {
     let mut values = BTreeMap::new();
     for row in &catalog.namespaces {
+        if let Err(namespaces::UnusableId::Default(_)) = namespaces::check_new_id(&row.namespace) {
+            continue;
+        }
         let info = NamespaceInfo {
             name: row.namespace_show_name.to_string(),
             description: row.namespace_desc.0.clone(),

@@ -1,5 +1,9 @@
 //! The permissions and errors of the console's imports, copies, exports and namespaces.
 
+mod names;
+mod races;
+mod uploads;
+
 use rollcall_tests::http::{self, Reply};
 use rollcall_tests::{Options, Rollcall, config_store, eventually};
 
@@ -31,6 +35,11 @@ impl Operator<'_> {
         }
         let headers = headers + "Content-Type: application/x-www-form-urlencoded\r\n";
         http::send(server, "POST", path, &headers, fields)
+    }
+
+    fn posts(self, path: &str, json: &str) -> Reply {
+        let headers = self.browser_headers() + "Content-Type: application/json\r\n";
+        http::send(self.node.addresses.meta, "POST", path, &headers, json)
     }
 
     pub(super) fn previews(self, path: &str, fields: &str, files: Files<'_>) -> Reply {

@@ -107,7 +107,38 @@ pub struct ConfigBatch {
     pub commands: Vec<ConfigCommand>,
 }
 
+/// Splits entries into groups that fit in one batch if each entry has a command of its own.
+pub fn in_batches(
+    entries: impl IntoIterator<Item = Arc<ConfigEntry>>,
+) -> Vec<Vec<Arc<ConfigEntry>>> {
+    groups(entries, limits::CONFIG_BATCH_COMMANDS_MAX)
+}
+
+fn groups(
+    entries: impl IntoIterator<Item = Arc<ConfigEntry>>,
+    count_max: usize,
+) -> Vec<Vec<Arc<ConfigEntry>>> {
+    let (mut groups, mut room) = (Vec::<Vec<_>>::new(), 0);
+    for entry in entries {
+        let bytes = entry.encoded_bytes_max();
+        match groups.last_mut() {
+            Some(group) if bytes <= room && group.len() < count_max => group.push(entry),
+            _ => {
+                groups.push(vec![entry]);
+                room = limits::CONFIG_BATCH_BYTES_MAX;
+            }
+        }
+        room = room.saturating_sub(bytes);
+    }
+    groups
+}
+
 impl ConfigCondition {
+    /// The condition that the content is still that of `seen`, or that there is still none.
+    pub fn still(seen: Option<&ConfigEntry>) -> Self {
+        seen.map_or(Self::Absent, |it| Self::Md5(it.md5().into()))
+    }
+
     /// The meaning of Nacos's `casMd5`. A blank one is no condition, and Nacos does not compare any
     /// other if the entry is missing.
     pub fn from_cas_md5(text: &str) -> Self {
@@ -142,20 +173,8 @@ impl ConfigCommand {
         entries: impl IntoIterator<Item = Arc<ConfigEntry>>,
         overwrite: bool,
     ) -> Vec<Self> {
-        let (mut groups, mut room) = (Vec::<Vec<_>>::new(), 0);
-        for entry in entries {
-            let bytes = entry.encoded_bytes_max();
-            match groups.last_mut() {
-                Some(group) if bytes <= room => group.push(entry),
-                _ => {
-                    groups.push(vec![entry]);
-                    room = limits::CONFIG_BATCH_BYTES_MAX;
-                }
-            }
-            room = room.saturating_sub(bytes);
-        }
         let command = |entries| Self::PutAll { entries, overwrite };
-        groups.into_iter().map(command).collect()
+        groups(entries, usize::MAX).into_iter().map(command).collect()
     }
 
     /// The keys of the entries that the command may change.

@@ -43,6 +43,26 @@ pub struct KeptAttributes {
     pub data_key: bool,
 }
 
+impl KeptAttributes {
+    /// Those that `written` does not change. A condition covers only the content, so a write that
+    /// keeps them cannot undo a simultaneous change of one.
+    pub fn same_in(current: &ConfigEntry, written: &ConfigEntry) -> Self {
+        let is_same = |field: fn(&ConfigEntry) -> &str| field(current) == field(written);
+        Self {
+            kind: is_same(ConfigEntry::kind),
+            app: is_same(ConfigEntry::app),
+            description: is_same(ConfigEntry::description),
+            tags: is_same(ConfigEntry::stored_tags),
+            data_key: false,
+        }
+    }
+
+    /// Whether it keeps all attributes that do not belong to the content.
+    pub fn keeps_all(self) -> bool {
+        self.kind && self.app && self.description && self.tags
+    }
+}
+
 /// A text with its key: the ordinary version of an entry, or one of its gray versions.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ConfigEntry {
@@ -81,6 +101,12 @@ impl ConfigEntry {
     pub fn with_times(mut self, created_ms: u64, modified_ms: u64) -> Self {
         (self.record.created_ms, self.record.modified_ms) = (created_ms, modified_ms);
         self
+    }
+
+    /// Moves it to the default namespace.
+    #[must_use]
+    pub fn in_default_namespace(self) -> Self {
+        Self { key: self.key.in_default_namespace(), ..self }
     }
 
     /// Sets the description.

@@ -65,6 +65,12 @@ impl ConfigKey {
         Ok(Self { namespace: namespace.into(), group: group.into(), data_id: data_id.into() })
     }
 
+    /// The same group and dataId in the default namespace.
+    #[must_use]
+    pub fn in_default_namespace(self) -> Self {
+        Self { namespace: DEFAULT_NAMESPACE.into(), ..self }
+    }
+
     /// Applies the narrower rules of Nacos 2.5.
     pub fn check_strict(&self) -> Result<(), InvalidConfigKey> {
         for (part, text, symbols) in [

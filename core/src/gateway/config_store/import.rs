@@ -1,9 +1,10 @@
 //! Decides which entries of an uploaded export are stored, with the policies of Nacos.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::meta::config_store::{
-    ConfigCommand, ConfigEntry, ConfigKey, ConfigStore, KeptAttributes,
+    ConfigCommand, ConfigEntry, ConfigKey, ConfigStore, KeptAttributes, in_batches,
 };
 
 /// What an import does with an entry that exists, even with the same content.
@@ -28,12 +29,15 @@ impl ImportPolicy {
 /// The writes of an import, and the entries that it leaves out.
 #[derive(Debug, Default)]
 pub struct ImportPlan {
-    /// Each command, with the attributes that its entries omit.
-    pub writes: Vec<(ConfigCommand, KeptAttributes)>,
+    /// The commands that replace whatever exists, each with the attributes that its entries omit.
+    pub overwrites: Vec<(ConfigCommand, KeptAttributes)>,
+    /// The entries that are written only if they are still missing, in batches.
+    pub creations: VecDeque<Vec<Arc<ConfigEntry>>>,
     /// The entry at which the import is aborted.
     pub failed: Option<ConfigKey>,
     /// The other entries that are not written.
     pub skipped: Vec<ConfigKey>,
+    is_aborted_early: bool,
 }
 
 impl ImportPlan {
@@ -55,16 +59,33 @@ impl ImportPlan {
                 written.push(Arc::new(entry.with_times(now_ms, now_ms)));
             }
         }
+        if policy != ImportPolicy::Overwrite {
+            return Self { creations: in_batches(written).into(), ..plan };
+        }
         for (app, tags) in [(true, true), (true, false), (false, true), (false, false)] {
             let kept = KeptAttributes { app, tags, ..KeptAttributes::default() };
             let alike = written
                 .iter()
                 .filter(|it| (it.app().is_empty(), it.tags().is_empty()) == (app, tags));
-            let commands =
-                ConfigCommand::put_all(alike.cloned(), policy == ImportPolicy::Overwrite);
-            plan.writes.extend(commands.into_iter().map(|it| (it, kept)));
+            let commands = ConfigCommand::put_all(alike.cloned(), true);
+            plan.overwrites.extend(commands.into_iter().map(|it| (it, kept)));
         }
         plan
+    }
+
+    /// Records that another write has created an entry first.
+    pub fn on_exists(&mut self, key: ConfigKey, policy: ImportPolicy) {
+        if policy != ImportPolicy::Abort {
+            return self.skipped.push(key);
+        }
+        // The first conflict aborts the import, and the planned one comes after all creations.
+        match self.is_aborted_early {
+            true => self.skipped.push(key),
+            false => self.skipped.extend(self.failed.replace(key)),
+        }
+        self.is_aborted_early = true;
+        let unwritten = self.creations.drain(..).flatten();
+        self.skipped.extend(unwritten.map(|it| it.key().clone()));
     }
 }
 
@@ -93,7 +114,8 @@ mod tests {
                 1,
             );
 
-            let written = plan.writes.iter().flat_map(|(it, _)| it.keys());
+            let created = plan.creations.iter().flatten().map(|it| it.key());
+            let written = plan.overwrites.iter().flat_map(|(it, _)| it.keys()).chain(created);
             let names: [String; 3] = [
                 written.map(ConfigKey::data_id).collect(),
                 plan.failed.iter().map(ConfigKey::data_id).collect(),
@@ -101,5 +123,21 @@ mod tests {
             ];
             assert_eq!(names, expected, "{policy}");
         }
+    }
+
+    #[test]
+    fn an_entry_that_appears_meanwhile_aborts_the_rest() {
+        let store: ConfigStore = [entry("last", "old")].into_iter().collect();
+        let names = (0..300).map(|it| it.to_string()).chain(["last".to_owned()]);
+        let entries = names.map(|it| Arc::unwrap_or_clone(entry(&it, "new"))).collect();
+        let mut plan = ImportPlan::new(&store, entries, ImportPolicy::Abort, 1);
+        let sent = plan.creations.pop_front().expect("a batch");
+
+        for entry in &sent[..2] {
+            plan.on_exists(entry.key().clone(), ImportPolicy::Abort);
+        }
+
+        assert_eq!(plan.failed.as_ref().map(ConfigKey::data_id), Some("0"));
+        assert_eq!((plan.creations.len(), plan.skipped.len()), (0, 300 - sent.len() + 2));
     }
 }

@@ -7,9 +7,10 @@ use crate::auth::Permission;
 use crate::gateway::{Caller, ConfigGrant, Guard, Refusal, RefusalKind};
 use crate::limits;
 use crate::meta::config_store::{ConfigEntry, ConfigKey, ConfigStore, GrayClient};
+use crate::meta::namespaces::DEFAULT_ALIASES;
 use crate::protocol::nacos::config_store::{ConfigName, ListenedConfig};
 
-use super::{DEFAULT_ALIASES, key_in};
+use super::key_in;
 
 /// The MD5 of no bytes. Some SDKs send it for an entry that does not exist.
 const EMPTY_MD5: &str = "d41d8cd98f00b204e9800998ecf8427e";

@@ -5,6 +5,7 @@ use crate::auth::{ANONYMOUS, AccessKey, AdminRole, Permission};
 use crate::gateway::tests::{caller, guard, key};
 use crate::gateway::{Caller, Guard};
 use crate::limits;
+use crate::meta::config_store::DEFAULT_NAMESPACE;
 
 pub(super) fn name(data_id: &str, tenant: &str) -> ConfigName {
     ConfigName { data_id: data_id.to_owned(), group: "G".to_owned(), tenant: tenant.to_owned() }

@@ -187,7 +187,7 @@ pub(crate) async fn restore(
     let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default();
     keys::close_after_last_key(node, &call.access, &mut commands, has_more_keys);
     logins::link(node, &call.access, &mut commands).await;
-    let effects = [effects, warnings::without_syntax(node, &entries)].concat();
+    let effects = [effects, warnings::without_syntax(node, &entries, &|_| true)].concat();
     let puts = ConfigCommand::put_all(entries, true);
     let write = |put| ConfigWrite::new(put, call.author(Protocol::Admin.as_str()), node.wall_ms());
     let writes = puts.into_iter().map(write).collect();

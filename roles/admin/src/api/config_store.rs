@@ -3,7 +3,7 @@
 pub(crate) mod gray;
 pub(crate) mod history;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rollcall_base::http::json_stream::JsonStream;
@@ -11,7 +11,10 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, GenericResponse};
 use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigEntry, GrayRule, address_list};
+use rollcall_core::meta::config_store::{
+    ConfigEntry, ConfigKey, DEFAULT_NAMESPACE, GrayRule, address_list,
+};
+use rollcall_core::meta::namespaces::{is_alias, resolve};
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_io::http::HttpResponse;
 use serde::de::DeserializeOwned;
@@ -23,7 +26,7 @@ use super::chunked::{self, TimerPacing};
 use crate::auth::audit::with_detail;
 use crate::config_checks::warnings;
 use crate::config_store::export::ExportSelection;
-use crate::config_store::import::{self, ImportAction, ImportReport};
+use crate::config_store::import::{self, CheckedImport, Consent, ImportAction, ImportReport};
 use crate::config_store::record::{self, ConfigRecord};
 use crate::config_store::search::ConfigSearch;
 use crate::config_store::{self, ConfigEdit, ConfigEditor, content};
@@ -121,7 +124,7 @@ struct ImportRequest {
 /// `GET /api/config?namespace=&group=&dataId=&gray=`.
 pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["gray"])?;
-    let key = config_store::key_in(&call.params)?;
+    let key = config_store::key_in(node, &call.params)?;
     call.configs.check_read(&key)?;
     let gray_name = config_store::gray::name_in(&call.params)?.unwrap_or_default();
     let entry = config_store::find_version(node, &key, &gray_name)?;
@@ -140,7 +143,7 @@ async fn write_entry(out: &mut JsonStream<TimerPacing>, entry: &ConfigEntry) {
 pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let most = limits::CONFIG_REQUEST_ENTRIES_MAX;
     let limit = limit_in(&call.params, most, most)?;
-    let search = ConfigSearch::from_params(&call.params)?;
+    let search = ConfigSearch::from_params(node, &call.params)?;
     let found = search.run(node, &call.configs, limit).await;
     let rights = call.configs.clone();
     chunked::respond(async move |out| {
@@ -159,7 +162,7 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
 /// `GET /api/configs/export?namespace=&group=`: the readable entries of one namespace at one moment.
 pub(crate) async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &["namespace", "group"])?;
-    let mut selection = ExportSelection::from_params(&call.params, &call.configs)?;
+    let mut selection = ExportSelection::from_params(node, &call.params, &call.configs)?;
     let is_stale = settings::may_be_stale(node).await;
     let store = node.meta().configs().clone();
     chunked::respond(async move |out| {
@@ -180,7 +183,7 @@ pub(crate) async fn listeners(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &KEY_PARAMETERS)?;
-    let key = config_store::key_in(&call.params)?;
+    let key = config_store::key_in(node, &call.params)?;
     if !call.configs.may_list(&key) {
         call.configs.check_read(&key)?;
     }
@@ -190,7 +193,7 @@ pub(crate) async fn listeners(
 /// `POST /api/config/set?namespace=&group=&dataId=`.
 pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["via"])?;
-    let key = config_store::key_in(&call.params)?;
+    let key = config_store::key_in(node, &call.params)?;
     let request: SetRequest = body(call)?;
     let rule = beta_addresses(call, request.beta_ips.as_deref())
         .and_then(|it| record::gray_rule(it.as_deref(), request.gray_tag.as_deref()));
@@ -239,16 +242,17 @@ async fn warnings_of(
     call: &ApiCall,
     entries: &[Arc<ConfigEntry>],
 ) -> Vec<String> {
+    let may_read = |key: &ConfigKey| call.configs.may_read(key);
     match is_from_nacos(call) {
-        true => warnings::without_syntax(node, entries),
-        false => warnings::of(node, entries).await,
+        true => warnings::without_syntax(node, entries, &may_read),
+        false => warnings::of(node, entries, &may_read).await,
     }
 }
 
 /// `POST /api/config/delete?namespace=&group=&dataId=&ifMd5=`. As for `set`, the body may have the condition.
 pub(crate) async fn delete(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["ifMd5", "via"])?;
-    let key = config_store::key_in(&call.params)?;
+    let key = config_store::key_in(node, &call.params)?;
     // Any other body is ignored.
     let in_body = match str::from_utf8(&call.request.body) {
         Ok(text) if text.contains("ifMd5") => body::<DeleteRequest>(call)?.if_md5,
@@ -272,31 +276,48 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
         }
     };
     let is_dry_run = call.params.boolean("dryRun")?.unwrap_or_default();
-    let ImportRequest { configs: records, namespaces } = body(call)?;
+    let ImportRequest { configs: mut records, namespaces } = body(call)?;
     let namespaces = Vec::from_iter(namespaces);
     let (count, most) = (records.len() + namespaces.len(), limits::CONFIG_REQUEST_ENTRIES_MAX);
     if count > most {
         let why = format!("has {count} entries: limit is {most}");
         return Err(ApiError::Body { why });
     }
+    // The report compares the entries with those of this node.
+    settings::require_current(node).await?;
+    let default_aliases = resolve_namespaces(node, call, &mut records);
     let entries = record::to_entries(&records, node.wall_ms());
     let entries = entries.map_err(|why| ApiError::Invalid { why })?;
     let mut detail = import::audit_detail(&entries);
     for (id, _) in &namespaces {
         detail.extend([" namespace=", id]);
     }
-    // The report compares the entries with those of this node.
-    settings::require_current(node).await?;
     let mut created_namespaces = import::check_namespaces(node, &call.configs, &namespaces)?;
-    let report = if is_dry_run {
-        import::check(node, &call.configs, &entries, on_conflict)?
-    } else {
-        let report = import::store(&editor(node, call)?, entries.clone(), on_conflict).await?;
+    let mut checked = CheckedImport::new(node, &call.configs, entries, on_conflict)?;
+    if !is_dry_run {
+        checked.store(&editor(node, call)?, Consent::Policy).await?;
         created_namespaces = import::create_namespaces(node, &call.configs, &namespaces).await?;
-        report
-    };
-    let warnings = warnings_of(node, call, &import::taken(&entries, &report)).await;
-    Ok(with_detail(success(ImportReport { created_namespaces, warnings, ..report }), detail))
+    }
+    let warnings = warnings_of(node, call, &checked.taken()).await;
+    let report = ImportReport { created_namespaces, default_aliases, warnings, ..checked.report };
+    Ok(with_detail(success(report), detail))
+}
+
+/// Replaces the aliases of the default namespace, and returns them. An entry from a backup, which
+/// has its times, or from Nacos keeps its namespace, because its source may have both entries.
+fn resolve_namespaces(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    records: &mut [ConfigRecord],
+) -> Vec<String> {
+    let (settings, mut aliases) = (node.meta(), BTreeSet::new());
+    for record in records.iter_mut().filter(|it| it.created_ms.is_none() && !is_from_nacos(call)) {
+        let id = &record.namespace;
+        if is_alias(id) && resolve(settings.configs(), id) == DEFAULT_NAMESPACE {
+            aliases.insert(std::mem::replace(&mut record.namespace, DEFAULT_NAMESPACE.to_owned()));
+        }
+    }
+    aliases.into_iter().collect()
 }
 
 fn editor<'a>(node: &'a dyn AdminNode, call: &'a ApiCall) -> Result<ConfigEditor<'a>, ApiError> {

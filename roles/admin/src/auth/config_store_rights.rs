@@ -20,7 +20,7 @@ pub(crate) struct ConfigRights {
 }
 
 impl ConfigRights {
-    pub(super) fn all() -> Self {
+    pub(crate) fn all() -> Self {
         Self {
             read: vec![EVERYTHING.into()],
             write: vec![EVERYTHING.into()],

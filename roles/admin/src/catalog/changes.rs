@@ -3,6 +3,7 @@
 use rollcall_base::messages::catalog::{NamespaceChange, ToolError, ToolErrorCode};
 use rollcall_core::gateway::stored::WriteStep;
 use rollcall_core::gateway::{Refusal, RefusalKind};
+use rollcall_core::meta::namespaces::UnusableId;
 use rollcall_core::meta::{MetaCommand, MetaState, nacos_switches, namespaces};
 use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
 use rollcall_core::protocol::nacos::tools::namespace_name;
@@ -33,12 +34,13 @@ pub(super) async fn change_namespace(
     id: &str,
     change: &NamespaceChange,
 ) -> Result<Pieces, ToolError> {
-    let id = namespace_name(id);
+    let (given, id) = (id, namespace_name(id));
     let params = format!("namespaceId={id}");
     match change {
         NamespaceChange::Create(info) => {
             let decide = |settings: &MetaState| {
-                if id == PUBLIC_NAMESPACE || namespaces::is_created(settings, id) {
+                namespaces::check_new_id(given).map_err(unusable)?;
+                if namespaces::is_created(settings, id) {
                     let message = format!("namespace {id} already exists");
                     return Err(ToolErrorCode::NamespaceExists.error(message));
                 }
@@ -52,6 +54,11 @@ pub(super) async fn change_namespace(
             let is_created = namespaces::is_created(&context.node.meta(), id);
             // As in Nacos, an edit of the default namespace or of an unknown one has no effect.
             if is_created || id != PUBLIC_NAMESPACE && find(context, id).await?.is_some() {
+                if let Err(error @ UnusableId::Default(_)) = namespaces::check_new_id(id)
+                    && !is_created
+                {
+                    return Err(unusable(error));
+                }
                 let decide = |settings: &MetaState| put(settings, id, info);
                 commit(context, "change namespace", &params, decide).await?;
             }
@@ -62,6 +69,14 @@ pub(super) async fn change_namespace(
         }
     }
     Ok(context.value(&true)?)
+}
+
+fn unusable(error: UnusableId) -> ToolError {
+    let code = match error {
+        UnusableId::Invalid(_) => ToolErrorCode::InvalidNamespace,
+        UnusableId::Default(_) => ToolErrorCode::NamespaceExists,
+    };
+    code.error(error.to_string())
 }
 
 fn put(settings: &MetaState, id: &str, info: &NamespaceInfo) -> Result<MetaCommand, ToolError> {

@@ -27,14 +27,20 @@ pub(super) async fn list(context: &Context<'_>) -> Result<Pieces, Refusal> {
 }
 
 pub(super) async fn one(context: &Context<'_>, id: &str) -> Result<Pieces, ToolError> {
-    let view = find(context, id).await?;
+    let (id, view) = match find(context, id).await? {
+        None if namespaces::is_alias(id) => {
+            (PUBLIC_NAMESPACE, find(context, PUBLIC_NAMESPACE).await?)
+        }
+        view => (id, view),
+    };
     let view = view.ok_or_else(|| ToolErrorCode::NoNamespace.error("namespace not found"))?;
     Ok(context.value(&view.entry(namespace_name(id), context.request.api))?)
 }
 
 /// Whether a namespace is listed. As in Nacos, v3 answers with a count, and a blank id names none.
 pub(super) async fn check(context: &Context<'_>, id: &str) -> Result<Pieces, Refusal> {
-    let is_listed = !id.trim().is_empty() && find(context, id).await?.is_some();
+    let is_listed =
+        namespaces::is_alias(id) || !id.trim().is_empty() && find(context, id).await?.is_some();
     match context.request.api {
         ToolApi::V1 | ToolApi::V2 => context.value(&is_listed),
         ToolApi::V3 => context.value(&u8::from(is_listed)),

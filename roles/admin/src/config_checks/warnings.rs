@@ -1,8 +1,10 @@
 //! What the author of a change should know, whichever way the change arrives.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use rollcall_core::gateway::config_store::size_warning;
+use rollcall_core::limits;
 use rollcall_core::meta::config_store::{ConfigCommand, ConfigEntry, ConfigKey, ConfigStore};
 use rollcall_io::executor::rt;
 
@@ -14,47 +16,73 @@ thread_local! {
     static CLIENT_CHECK: LargeResponsePermit = LargeResponsePermit::default();
 }
 
+/// Whether the author may read an entry. No warning depends on content that the author may not read.
+pub(crate) type MayRead<'a> = &'a dyn Fn(&ConfigKey) -> bool;
+
 /// All warnings about writing these entries. They may quote the content, so they must not reach a log.
-pub(crate) async fn of(node: &dyn AdminNode, entries: &[Arc<ConfigEntry>]) -> Vec<String> {
-    let mut warnings = without_syntax(node, entries);
+pub(crate) async fn of(
+    node: &dyn AdminNode,
+    entries: &[Arc<ConfigEntry>],
+    may_read: MayRead<'_>,
+) -> Vec<String> {
+    let mut warnings = without_syntax(node, entries, may_read);
     let checked: Vec<_> = entries.iter().filter(|it| syntax::has_check(it)).cloned().collect();
     if checked.is_empty() {
         return warnings;
     }
-    let findings = background::run(move || {
-        let found = checked.iter().filter_map(|it| Some(format!("{it}: {}", syntax::warning(it)?)));
-        found.collect::<Vec<_>>()
-    });
-    match findings.await {
+    match background::run(move || of_syntax(&checked, limits::CONFIG_ANALYSIS_TIMEOUT)).await {
         Ok(found) => warnings.extend(found),
         Err(_) => warnings.push("the node is too busy to check the syntax".to_owned()),
     }
     warnings
 }
 
+/// No further check begins after `time_max`.
+fn of_syntax(entries: &[Arc<ConfigEntry>], time_max: Duration) -> Vec<String> {
+    let (began, mut entries, mut warnings) = (Instant::now(), entries.iter(), Vec::new());
+    for entry in entries.by_ref() {
+        warnings.extend(syntax::warning(entry).map(|why| format!("{entry}: {why}")));
+        if began.elapsed() >= time_max {
+            break;
+        }
+    }
+    if let count @ 1.. = entries.len() {
+        warnings.push(format!("entries whose syntax was not checked for lack of time: {count}"));
+    }
+    warnings
+}
+
 /// The warnings that take no time and quote no content.
-pub(crate) fn without_syntax(node: &dyn AdminNode, entries: &[Arc<ConfigEntry>]) -> Vec<String> {
+pub(crate) fn without_syntax(
+    node: &dyn AdminNode,
+    entries: &[Arc<ConfigEntry>],
+    may_read: MayRead<'_>,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     for entry in entries {
         warnings.extend(size_warning(entry.content()).map(|why| format!("{entry}: {why}")));
-        warnings.extend(missed_clients(node, entry));
+        warnings.extend(missed_clients(node, entry, may_read(entry.key())));
     }
     warnings
 }
 
 /// A warning if a version does not reach all the clients that its author may expect.
-pub(crate) fn missed_clients(node: &dyn AdminNode, entry: &ConfigEntry) -> Option<String> {
+pub(crate) fn missed_clients(
+    node: &dyn AdminNode,
+    entry: &ConfigEntry,
+    may_read: bool,
+) -> Option<String> {
     match entry.gray() {
-        None => gray_clients(node.meta().configs(), entry.key(), entry.md5()),
+        None => gray_clients(node.meta().configs(), entry.key(), may_read.then(|| entry.md5())),
         Some(rule) => rule.first_text().map(|text| format!(
             "{entry}: {text:?} is not an IP address, and matches only a client that declares exactly this text"
         )),
     }
 }
 
-/// Names the gray versions whose clients do not get the ordinary content with this MD5.
-fn gray_clients(store: &ConfigStore, key: &ConfigKey, md5: &str) -> Option<String> {
-    let others = store.gray_versions(key).filter(|it| it.md5() != md5);
+/// Names the gray versions of an entry, apart from those with the MD5 of its ordinary content.
+fn gray_clients(store: &ConfigStore, key: &ConfigKey, md5: Option<&str>) -> Option<String> {
+    let others = store.gray_versions(key).filter(|it| Some(it.md5()) != md5);
     let names: Vec<_> = others.map(|it| it.gray_name()).collect();
     let noun = if names.len() == 1 { "version" } else { "versions" };
     (!names.is_empty()).then(|| {
@@ -66,11 +94,11 @@ fn gray_clients(store: &ConfigStore, key: &ConfigKey, md5: &str) -> Option<Strin
 /// syntax is not checked while that of an earlier command is, so a client never waits.
 pub fn log(node: &dyn AdminNode, command: &ConfigCommand) {
     let removal = match command {
-        ConfigCommand::Remove { key } => gray_clients(node.meta().configs(), key, ""),
+        ConfigCommand::Remove { key } => gray_clients(node.meta().configs(), key, None),
         _ => None,
     };
     let entries = command.entries();
-    for why in entries.iter().filter_map(|it| missed_clients(node, it)).chain(removal) {
+    for why in entries.iter().filter_map(|it| missed_clients(node, it, true)).chain(removal) {
         tracing::warn!(target: "rollcall::control", why, "config change misses some clients");
     }
     let mut checked: Vec<_> = entries.iter().filter(|it| syntax::has_check(it)).cloned().collect();
@@ -88,4 +116,22 @@ pub fn log(node: &dyn AdminNode, command: &ConfigCommand) {
         }
         drop(permit);
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use rollcall_core::meta::config_store::ConfigAttributes;
+
+    use super::*;
+
+    #[test]
+    fn the_entries_of_a_request_share_the_time_for_syntax_checks() {
+        let key = ConfigKey::new("", "G", "a.json").expect("a key");
+        let entry = ConfigEntry::new(key, "{".into(), ConfigAttributes::default(), 0);
+        let entries = vec![Arc::new(entry.expect("an entry")); 3];
+
+        assert_eq!(of_syntax(&entries, Duration::MAX).len(), 3);
+        let hurried = of_syntax(&entries, Duration::ZERO);
+        assert_eq!(hurried[1..], ["entries whose syntax was not checked for lack of time: 2"]);
+    }
 }

@@ -7,6 +7,7 @@ use rollcall_core::meta::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
 
 use super::search::ConfigSearch;
 use crate::auth::config_store_rights::ConfigRights;
+use crate::node::AdminNode;
 
 /// Selects the readable entries of one namespace, and counts the others that the caller may list.
 #[derive(Default)]
@@ -22,8 +23,12 @@ pub(crate) struct ExportSelection {
 
 impl ExportSelection {
     /// The selection in the parameters `namespace` and `group`.
-    pub(crate) fn from_params(params: &Params, rights: &ConfigRights) -> Result<Self, ApiError> {
-        let search = ConfigSearch::from_params(params)?;
+    pub(crate) fn from_params(
+        node: &dyn AdminNode,
+        params: &Params,
+        rights: &ConfigRights,
+    ) -> Result<Self, ApiError> {
+        let search = ConfigSearch::from_params(node, params)?;
         let namespace = Some(search.namespace).filter(|it| !it.is_empty());
         Ok(Self {
             namespace: namespace.unwrap_or(DEFAULT_NAMESPACE).to_owned(),

@@ -230,6 +230,7 @@ impl ConfigEditor<'_> {
         md5: Option<&str>,
     ) -> Result<(), ApiError> {
         self.rights.check_write(key)?;
+        self.check_condition(key, &condition(md5, false)?)?;
         match self.change_gray(key, name, md5, GrayChange::Stop).await? {
             0 => Err(no_such_gray(key, name)),
             _ => Ok(()),
@@ -261,6 +262,10 @@ impl ConfigEditor<'_> {
         replaces: Replaces,
     ) -> Result<Vec<String>, ApiError> {
         self.rights.check_write(key)?;
+        self.check_condition(key, &condition(md5, false)?)?;
+        if let Replaces::Only(replaced) = &replaces {
+            self.check_condition(key, replaced)?;
+        }
         settings::require_current(self.node).await?;
         let (gray, ordinary) = (find_version(self.node, key, name)?, find(self.node, key).ok());
         let ordinary = ordinary.as_deref();
@@ -277,7 +282,8 @@ impl ConfigEditor<'_> {
         };
         let change = GrayChange::Promote { replaced, at_ms: self.node.wall_ms() };
         self.change_gray(key, name, md5.or(Some(gray.md5())), change).await?;
-        let missed = warnings::missed_clients(self.node, &gray.promoted(None, 0));
+        let missed =
+            warnings::missed_clients(self.node, &gray.promoted(None, 0), self.rights.may_read(key));
         Ok(doubt.into_iter().chain(missed).collect())
     }
 

@@ -1,72 +1,110 @@
 //! Stores a batch of config entries, or finds out what that would do.
 
+mod writer;
+
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{
-    ConfigCommand, ConfigEntry, ConfigStore, DEFAULT_NAMESPACE, KeptAttributes,
-    memory_for_new_entries,
-};
+use rollcall_core::meta::config_store::{ConfigEntry, ConfigStore, memory_for_new_entries};
+use rollcall_core::meta::namespaces::UnusableId;
 use rollcall_core::meta::{MetaState, namespaces};
-use rollcall_core::protocol::nacos::tools::namespaces::{NamespaceInfo, check_id};
+use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 
 use super::{ConfigEditor, invalid};
 use crate::auth::config_store_rights::ConfigRights;
 use crate::node::AdminNode;
 use crate::settings;
+use writer::ImportWriter;
 
 pub use rollcall_base::config_store::import_report::{ImportAction, ImportReport};
 
-/// Checks a batch without storing it. `on_conflict` is the action for an entry that exists and differs.
-pub(crate) fn check(
-    node: &dyn AdminNode,
-    rights: &ConfigRights,
-    entries: &[Arc<ConfigEntry>],
+/// A batch that the caller may write, compared with the store.
+pub(crate) struct CheckedImport {
+    pub(crate) entries: Vec<Arc<ConfigEntry>>,
+    pub(crate) report: ImportReport,
+    /// The store at the time of the comparison.
+    pub(crate) store: ConfigStore,
+    /// The action for an entry that exists and differs.
     on_conflict: ImportAction,
-) -> Result<ImportReport, ApiError> {
-    let mut keys = BTreeSet::new();
-    for entry in entries {
-        rights.check_write(entry.key())?;
-        if !keys.insert(entry.id()) {
-            return Err(invalid(format!("config entry {entry} is repeated")));
+}
+
+/// What the caller has agreed to replace. It decides about an entry that changes after the comparison.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Consent {
+    /// Whatever the policy allows, so the entry is compared again.
+    Policy,
+    /// Only what a preview has shown, so the import stops.
+    Preview,
+}
+
+impl CheckedImport {
+    /// Checks a batch without storing it.
+    pub(crate) fn new(
+        node: &dyn AdminNode,
+        rights: &ConfigRights,
+        entries: Vec<Arc<ConfigEntry>>,
+        on_conflict: ImportAction,
+    ) -> Result<Self, ApiError> {
+        let mut keys = BTreeSet::new();
+        for entry in &entries {
+            rights.check_write(entry.key())?;
+            if !keys.insert(entry.id()) {
+                return Err(invalid(format!("config entry {entry} is repeated")));
+            }
         }
+        let memory_limit = node.facts().configs.memory_limit;
+        let store = node.meta().configs().clone();
+        let report = report(&store, rights, memory_limit, &entries, on_conflict);
+        Ok(Self { entries, report, store, on_conflict })
     }
-    let memory_limit = node.facts().configs.memory_limit;
-    Ok(report(node.meta().configs(), memory_limit, entries, on_conflict))
+
+    /// Writes each entry on the condition that it is as it was compared, and corrects the report by the results.
+    pub(crate) async fn store(
+        &mut self,
+        editor: &ConfigEditor<'_>,
+        consent: Consent,
+    ) -> Result<(), ApiError> {
+        let mut actions = self.entries.iter().zip(&self.report.actions);
+        if let Some((entry, _)) = actions.find(|(_, action)| **action == ImportAction::Abort) {
+            return Err(ApiError::Conflict { why: conflict(editor.rights, entry) });
+        }
+        if let Some(why) = self.report.lack_of_room() {
+            let why = format!("the config store is full: {why}");
+            return Err(ApiError::Conflict { why });
+        }
+        ImportWriter::new(editor, self, consent).run().await
+    }
+
+    /// The entries that the store has once the batch is stored.
+    pub(crate) fn taken(&self) -> Vec<Arc<ConfigEntry>> {
+        let all = self.entries.iter().zip(&self.report.actions);
+        let taken = all.filter(|(_, it)| !matches!(it, ImportAction::Skip | ImportAction::Abort));
+        taken.map(|(entry, _)| Arc::clone(entry)).collect()
+    }
 }
 
-/// Checks a batch and stores it.
-pub(crate) async fn store(
-    editor: &ConfigEditor<'_>,
-    entries: Vec<Arc<ConfigEntry>>,
+/// What happens to an entry, given the `current` one. It shows nothing of content that the caller may not read.
+fn decide(
+    rights: &ConfigRights,
+    current: Option<&Arc<ConfigEntry>>,
+    entry: &ConfigEntry,
     on_conflict: ImportAction,
-) -> Result<ImportReport, ApiError> {
-    let report = check(editor.node, editor.rights, &entries, on_conflict)?;
-    let mut actions = entries.iter().zip(&report.actions);
-    if let Some((entry, _)) = actions.find(|(_, action)| **action == ImportAction::Abort) {
-        let why = format!("config entry {entry} exists and differs");
-        return Err(ApiError::Conflict { why });
+) -> ImportAction {
+    match current {
+        None => ImportAction::Create,
+        Some(it) if rights.may_read(it.key()) && it.is_equivalent(entry) => ImportAction::Unchanged,
+        Some(_) => on_conflict,
     }
-    let commands = ConfigCommand::put_all(entries, on_conflict == ImportAction::Overwrite);
-    // The store refuses a single command as a whole.
-    if let Some(why) = report.lack_of_room().filter(|_| commands.len() > 1) {
-        let why = format!("the config store is full: {why}");
-        return Err(ApiError::Conflict { why });
-    }
-    for command in commands {
-        editor.commit(command, KeptAttributes::default(), "").await?;
-    }
-    Ok(report)
 }
 
-/// The entries that the store has once the batch is stored.
-pub(crate) fn taken(entries: &[Arc<ConfigEntry>], report: &ImportReport) -> Vec<Arc<ConfigEntry>> {
-    let all = entries.iter().zip(&report.actions);
-    let taken = all.filter(|(_, it)| !matches!(it, ImportAction::Skip | ImportAction::Abort));
-    taken.map(|(entry, _)| Arc::clone(entry)).collect()
+fn conflict(rights: &ConfigRights, entry: &ConfigEntry) -> String {
+    match rights.may_read(entry.key()) {
+        true => format!("config entry {entry} exists and differs"),
+        false => format!("config entry {entry} exists, and you may not read it to compare it"),
+    }
 }
 
 /// Checks namespaces without creating them, and returns the ids of those that do not exist.
@@ -81,7 +119,9 @@ pub(crate) fn check_namespaces(
     }
     let mut missing = Vec::new();
     for (id, info) in wanted {
-        check_id(id).map_err(invalid)?;
+        if let Err(UnusableId::Invalid(why)) = namespaces::check_new_id(id) {
+            return Err(invalid(why));
+        }
         NamespaceInfo::new(&info.name, info.description.as_deref()).map_err(invalid)?;
         if is_missing(&node.meta(), id) {
             missing.push(id.clone());
@@ -114,11 +154,12 @@ pub(crate) async fn create_namespaces(
 }
 
 fn is_missing(state: &MetaState, namespace: &str) -> bool {
-    namespace != DEFAULT_NAMESPACE && !namespaces::is_created(state, namespace)
+    namespaces::check_new_id(namespace).is_ok() && !namespaces::is_created(state, namespace)
 }
 
 fn report(
     store: &ConfigStore,
+    rights: &ConfigRights,
     mut memory_limit: usize,
     entries: &[Arc<ConfigEntry>],
     on_conflict: ImportAction,
@@ -131,15 +172,14 @@ fn report(
     };
     for entry in entries {
         let current = store.find(entry.id());
-        let action = match current {
-            None => ImportAction::Create,
-            Some(current) if current.is_equivalent(entry) => ImportAction::Unchanged,
-            Some(_) => on_conflict,
-        };
+        let action = decide(rights, current, entry, on_conflict);
+        // The size of an entry is a part of its content.
+        let readable = current.filter(|it| rights.may_read(it.key()));
+        report.uncompared += usize::from(current.is_some() && readable.is_none());
         if matches!(action, ImportAction::Create | ImportAction::Overwrite) {
-            report.added_bytes += bytes(entry) - current.map_or(0, |it| bytes(it));
+            report.added_bytes += bytes(entry) - readable.map_or(0, |it| bytes(it));
             report.added_memory_bytes +=
-                entry.memory_bytes() as i64 - current.map_or(0, |it| it.memory_bytes() as i64);
+                entry.memory_bytes() as i64 - readable.map_or(0, |it| it.memory_bytes() as i64);
         }
         report.actions.push(action);
     }

@@ -1,6 +1,7 @@
 //! Writes an earlier state of an entry as a new version. A rollback never deletes.
 
 use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use rollcall_base::http::params::Params;
@@ -10,7 +11,7 @@ use rollcall_core::meta::config_store::{
 };
 
 use super::versions::{self, LoadedVersion};
-use super::{ConfigEditor, condition, find_version, key_in};
+use super::{ConfigEditor, condition, find_version, gray};
 use crate::auth::config_store_rights::ConfigRights;
 use crate::node::{AdminNode, LargeResponsePermit};
 use crate::settings;
@@ -22,6 +23,8 @@ pub(crate) struct Rollback {
     id: Option<u64>,
     wants_before: bool,
     expected: ConfigCondition,
+    /// The [`checksum`] of the entry that the console has shown.
+    reviewed: Option<String>,
 }
 
 /// The state that a rollback restores.
@@ -34,14 +37,18 @@ pub(crate) struct RollbackTarget {
 }
 
 impl Rollback {
-    /// The request in the parameters of a key, `version`, `before`, `ifMd5` and `ifAbsent`.
-    pub(crate) fn from_params(params: &Params) -> Result<Self, ApiError> {
+    /// The request in the parameters of a key, `version`, `before`, `ifMd5`, `ifAbsent` and `reviewed`.
+    pub(crate) async fn from_params(
+        node: &dyn AdminNode,
+        params: &Params,
+    ) -> Result<Self, ApiError> {
         let if_absent = params.boolean("ifAbsent")?.unwrap_or_default();
         Ok(Self {
-            key: key_in(params)?,
+            key: versions::key_in(node, params).await?,
             id: versions::id_in(params, "version")?,
             wants_before: params.boolean("before")?.unwrap_or_default(),
             expected: condition(params.raw("ifMd5"), if_absent)?,
+            reviewed: params.raw("reviewed").map(str::to_owned),
         })
     }
 
@@ -80,37 +87,38 @@ impl Rollback {
         let target = self.target(node, editor.rights).await?;
         let gray_name = target.entry.gray_name();
         let current = versions.into_iter().find(|it| it.gray_name() == gray_name);
-        let expected = condition(current.as_ref().map(|it| it.md5()), current.is_none())?;
+        let expected = ConfigCondition::still(current.as_deref());
         let why = format!(
             "config entry {key} has changed meanwhile, so it was not rolled back; check its history"
         );
         let is_expected = self.expected == ConfigCondition::Any || self.expected == expected;
-        if !is_expected || find_version(node, key, gray_name).ok() != current {
+        let is_reviewed =
+            self.reviewed.is_none() || self.reviewed == current.as_deref().map(checksum);
+        if !is_expected || !is_reviewed || find_version(node, key, gray_name).ok() != current {
             return Err(ApiError::Conflict { why });
         }
-        // The condition covers only the content, so attributes are written only where they differ.
-        let is_same = |field: fn(&ConfigEntry) -> &str| {
-            current.as_deref().map(field) == Some(field(&target.entry))
-        };
-        let kept = KeptAttributes {
-            kind: is_same(ConfigEntry::kind),
-            app: is_same(ConfigEntry::app),
-            description: is_same(ConfigEntry::description),
-            tags: is_same(ConfigEntry::stored_tags),
-            data_key: false,
-        };
+        let kept = current.as_ref().map(|it| KeptAttributes::same_in(it, &target.entry));
+        let kept = kept.unwrap_or_default();
         let entry = ConfigEntry::clone(&target.entry);
         // The time of a gray version is that of its content.
         let modified_ms = if gray_name.is_empty() { node.wall_ms() } else { entry.modified_ms() };
         let entry = Arc::new(entry.with_times(target.entry.created_ms(), modified_ms));
-        // Those must not replace a simultaneous change, and neither must the rule of a gray version.
-        let keeps_all = kept.kind && kept.app && kept.description && kept.tags;
-        let seen = current.filter(|_| !keeps_all || !gray_name.is_empty());
+        // Neither an attribute nor the rule of a gray version may replace a simultaneous change.
+        let seen = current.filter(|_| !kept.keeps_all() || !gray_name.is_empty());
         let put = ConfigCommand::Put { entry, expected };
         let write = ConfigWrite::new(put, editor.author.clone(), node.wall_ms()).keeping(kept);
         let changed = editor.commit_write(ConfigWrite { seen, ..write }, &why).await?;
         Ok((target, changed > 0))
     }
+}
+
+/// Covers what a confirmation shows of an entry besides its content.
+pub(crate) fn checksum(entry: &ConfigEntry) -> String {
+    let mut hasher = DefaultHasher::new();
+    let rule = entry.gray().map(gray::expression);
+    (entry.kind(), entry.app(), entry.description(), entry.tags(), entry.data_key(), rule)
+        .hash(&mut hasher);
+    format!("{:016x}", hasher.finish())
 }
 
 impl fmt::Display for RollbackTarget {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey};
+use rollcall_core::meta::namespaces;
 use rollcall_io::executor::rt;
 
 use crate::auth::config_store_rights::ConfigRights;
@@ -34,7 +35,7 @@ pub(crate) struct FoundConfigs {
 
 impl<'a> ConfigSearch<'a> {
     /// The search in the parameters `namespace`, `group`, `named` and `after`.
-    pub(crate) fn from_params(params: &'a Params) -> Result<Self, ApiError> {
+    pub(crate) fn from_params(node: &dyn AdminNode, params: &'a Params) -> Result<Self, ApiError> {
         let filter = |name| params.raw(name).unwrap_or_default().trim();
         let after = params.value("after").map(|text| {
             parse_key(text).ok_or_else(|| ApiError::Parameter {
@@ -43,7 +44,10 @@ impl<'a> ConfigSearch<'a> {
             })
         });
         Ok(Self {
-            namespace: filter("namespace"),
+            namespace: match filter("namespace") {
+                "" => "",
+                given => namespaces::resolve(node.meta().configs(), given),
+            },
             group: filter("group"),
             named: filter("named"),
             lowercase_named: filter("named").to_lowercase(),

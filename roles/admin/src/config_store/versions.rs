@@ -9,7 +9,7 @@ use rollcall_core::meta::config_store::{
 };
 
 use super::search::ConfigSearch;
-use super::{NO_SUCH_VERSION, key_in, wait_for_permit};
+use super::{NO_SUCH_VERSION, literal_key_in, wait_for_permit};
 use crate::auth::config_store_rights::{ConfigRights, READ_DENIED};
 use crate::node::{AdminNode, LargeResponsePermit};
 
@@ -39,11 +39,17 @@ pub(crate) struct LoadedVersion {
 
 impl<'a> VersionSearch<'a> {
     /// The search in the parameters `namespace`, `group`, `dataId`, `named`, `deleted` and `below`.
-    pub(crate) fn from_params(params: &'a Params) -> Result<Self, ApiError> {
-        let data_id = params.raw("dataId").filter(|it| !it.is_empty());
+    pub(crate) async fn from_params(
+        node: &dyn AdminNode,
+        params: &'a Params,
+    ) -> Result<Self, ApiError> {
+        let key = match params.raw("dataId").filter(|it| !it.is_empty()) {
+            Some(_) => Some(key_in(node, params).await?),
+            None => None,
+        };
         Ok(Self {
-            key: data_id.map(|_| key_in(params)).transpose()?,
-            names: ConfigSearch::from_params(params)?,
+            key,
+            names: ConfigSearch::from_params(node, params)?,
             only_deletions: params.boolean("deleted")?.unwrap_or_default(),
             below: params.value("below").map_or(Ok(None), |_| id_in(params, "below"))?,
         })
@@ -77,7 +83,7 @@ impl<'a> VersionSearch<'a> {
             let page = node.config_versions(query).await?.versions;
             let is_last = page.len() < size;
             for version in page {
-                let is_match = self.names.matches(&version.key)
+                let is_match = (self.key.is_some() || self.names.matches(&version.key))
                     && (!self.only_deletions
                         || version.after.is_none() && version.gray_name.is_empty())
                     && rights.may_read(&version.key);
@@ -94,6 +100,14 @@ impl<'a> VersionSearch<'a> {
         }
         Ok(FoundVersions { versions, next: below })
     }
+}
+
+/// Like [`super::key_in`], but an entry that was deleted from an alias of the default namespace keeps its history.
+pub(crate) async fn key_in(node: &dyn AdminNode, params: &Params) -> Result<ConfigKey, ApiError> {
+    let (literal, resolved) = (literal_key_in(params)?, super::key_in(node, params)?);
+    let has_own_history =
+        literal != resolved && !newest(node, &literal, u64::MAX, false).await?.versions.is_empty();
+    Ok(if has_own_history { literal } else { resolved })
 }
 
 /// What a version did to its entry.

@@ -40,14 +40,14 @@ const PROTOCOL: &str = "console";
 
 /// `POST /console/config/delete?namespace=&group=&dataId=&ifMd5=`.
 pub(crate) async fn delete(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
-    let key = config_store::key_in(&call.params)?;
+    let key = config_store::key_in(node, &call.params)?;
     call.config_editor(node, PROTOCOL).remove(&key, call.params.raw("ifMd5")).await?;
     Ok(redirect(&link(paths::CONFIGS, &[("done", "true")])))
 }
 
 /// `/console/configs?namespace=&group=&named=&after=`.
 pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
-    let search = ConfigSearch::from_params(context.params)?;
+    let search = ConfigSearch::from_params(context.node, context.params)?;
     let rows = limits::CONSOLE_ROWS_MAX;
     let found = search.run(context.node, context.configs, rows).await;
     let page_after = |after: &str| {
@@ -138,7 +138,7 @@ fn row(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
 
 /// `/console/config?namespace=&group=&dataId=`.
 pub(crate) async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
-    let key = config_store::key_in(context.params)?;
+    let key = config_store::key_in(context.node, context.params)?;
     let versions = versions::latest(context, &key).await;
     let gray = gray::section(context, &key).await;
     let entry = match config_store::find(context.node, &key) {
@@ -200,7 +200,8 @@ fn content(entry: &ConfigEntry, is_theirs: bool) -> Markup {
 
 /// Warns if publishing a version would miss some clients.
 fn missed_notice(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
-    let warning = warnings::missed_clients(context.node, entry);
+    let warning =
+        warnings::missed_clients(context.node, entry, context.configs.may_read(entry.key()));
     html! { @if let Some(warning) = warning { p.notice role="alert" { "Warning: " (warning) "." } } }
 }
 
@@ -209,7 +210,7 @@ fn fact_list(facts: &[(&str, &str)]) -> Markup {
 }
 
 pub(crate) async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
-    let key = config_store::key_in(context.params)?;
+    let key = config_store::key_in(context.node, context.params)?;
     let entry = config_store::find(context.node, &key)?;
     let mut target = entry_link(paths::CONFIG_DELETE, &key);
     if context.configs.may_read(&key) {

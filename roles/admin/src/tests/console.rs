@@ -21,6 +21,7 @@ fn browser(admin: &Rc<AdminServer>, cookie: &str) -> TestPort {
         headers.insert(name, value.parse().expect("a header value"));
     }
     TestPort {
+        has_executor: false,
         admin: Rc::clone(admin),
         role: META,
         peer: at("10.0.0.9:40000"),

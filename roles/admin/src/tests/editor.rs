@@ -25,7 +25,6 @@ fn describe(description: &str) -> MetaCommand {
 /// An open editor of the entry `a`, whose description someone else has then changed to `theirs`.
 struct Edit {
     reader: TestPort,
-    /// Its key may not read. A refusal then has no comparison, which would need an executor.
     writer: TestPort,
     /// The hidden fields of the form.
     hidden: String,
@@ -37,6 +36,7 @@ impl Edit {
         let node = empty();
         let root = Secret::new(b"what only the nodes know").expect("long enough");
         let mut key = AccessKey::new(Vec::new(), Vec::new(), AdminRole::Nothing, 1);
+        key.read_config.push("a".into());
         key.write_config.push("a".into());
         let writer = format!("writer:{}", key.secret(&root, "writer"));
         let data_info_id = AccessKey::id("writer");
@@ -47,7 +47,8 @@ impl Edit {
         let access = AccessPolicy { token, root_secret: Some(root), ..AccessPolicy::default() };
         let admin = AdminServer::new(Rc::new(Rc::clone(&node)), access);
         let [reader, writer] = [TOKEN, &writer].map(|secret| {
-            TestPort { admin: Rc::clone(&admin), ..TestPort::of(&node, META) }
+            // A refusal shows a comparison, which runs on another thread.
+            TestPort { admin: Rc::clone(&admin), has_executor: true, ..TestPort::of(&node, META) }
                 .with("authorization", &format!("Bearer {secret}"))
                 .with("content-type", "application/x-www-form-urlencoded")
         });

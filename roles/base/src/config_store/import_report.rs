@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 pub enum ImportAction {
     /// The entry does not exist, and is created.
     Create,
-    /// The entry exists with the same content and attributes, which is no conflict.
+    /// The entry exists with the same content and attributes, which is no conflict. An entry that
+    /// the caller may not read always counts as different.
     Unchanged,
     /// The entry exists, differs and is replaced.
     Overwrite,
@@ -39,12 +40,28 @@ pub struct ImportReport {
     /// The ids of the namespaces that the batch creates.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub created_namespaces: Vec<String>,
+    /// The namespaces in the batch that the node takes for the default one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub default_aliases: Vec<String>,
+    /// The number of existing entries that were not compared, because the caller may not read them.
+    #[serde(default)]
+    pub uncompared: usize,
     /// What the author should check, such as a syntax error.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
 impl ImportReport {
+    /// Explains the conflicts with entries that the caller may not read, if there are any.
+    pub fn uncompared_note(&self) -> Option<String> {
+        let count = self.uncompared;
+        (count > 0).then(|| {
+            format!(
+                "existing entries that count as different because you may not read them: {count}"
+            )
+        })
+    }
+
     /// Why the store cannot take all of the entries.
     pub fn lack_of_room(&self) -> Option<String> {
         let entries = self.actions.iter().filter(|it| **it == ImportAction::Create).count();

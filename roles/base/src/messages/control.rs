@@ -1,12 +1,14 @@
 //! The client requests that a core cannot serve alone, and passes to the control executor.
 
+use std::sync::Arc;
+
 use rollcall_core::gateway::config_store::ConfigOutcome;
 use rollcall_core::gateway::probes::ClusterPorts;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Refusal};
 use rollcall_core::history::HistoryFilter;
 use rollcall_core::meta::config_store::{
-    ConfigCommand, ConfigVersion, KeptAttributes, VersionPage, VersionQuery,
+    ConfigCommand, ConfigEntry, ConfigVersion, KeptAttributes, VersionPage, VersionQuery,
 };
 use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange};
 use rollcall_core::model::names::{DataInfoId, NodeId};
@@ -80,6 +82,8 @@ control_queries! {
     WriteStored(request: Box<StoreRequest>) -> Result<(), Refusal>;
     /// Changes a config entry for a caller that may write it.
     WriteConfig(write: Box<ClientConfigWrite>) -> Result<ConfigOutcome, Refusal>;
+    /// Creates those of some config entries that do not exist, with one result for each.
+    CreateConfigs(caller: Box<Caller>, entries: Vec<Arc<ConfigEntry>>) -> Vec<Result<ConfigOutcome, Refusal>>;
     /// Lists one page of the versions of a config entry.
     ListConfigVersions(query: Box<VersionQuery>) -> Result<VersionPage, Refusal>;
     /// Reads the version with this id, unless it has expired.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use rollcall_core::meta::namespaces;
 use rollcall_core::migration::ledger::{CopyMark, CopyStep, fingerprint};
 use rollcall_core::migration::mapping;
 use serde_json::{Value, json};
@@ -115,13 +116,24 @@ impl VersionName<'_> {
     }
 
     fn find(self, job: &ImportJob<'_>) -> Fallible<Option<VersionRecord>> {
-        job.target.find(&format!("/api/config?{}", self.query()))
+        let found: Option<VersionRecord> =
+            job.target.find(&format!("/api/config?{}", self.query()))?;
+        // Until a namespace such as `Public` has an entry, the node answers from the default one.
+        let is_alias = namespaces::is_alias(&self.entry.namespace);
+        Ok(found.filter(|it| !is_alias || *it.namespace == self.entry.namespace))
     }
 
     /// Replaces the `current` version. The rule in the body selects a gray version.
-    fn replace(self, job: &ImportJob<'_>, mut body: Value, current: &VersionRecord) -> Fallible {
+    fn replace(
+        self,
+        job: &ImportJob<'_>,
+        mut body: Value,
+        current: &VersionRecord,
+    ) -> Fallible<CopyOutcome> {
         body["ifMd5"] = current.md5.0.as_deref().into();
-        job.change(&format!("/api/config/set?{}&via=import-nacos", self.entry_query()), &body)
+        let path = format!("/api/config/set?{}&via=import-nacos", self.entry_query());
+        let is_changed = job.args.dry_run || job.target.post(&path, &body)?["changed"] != false;
+        Ok(if is_changed { CopyOutcome::Copied } else { CopyOutcome::Unchanged })
     }
 
     fn remove(self, job: &ImportJob<'_>, current: &VersionRecord) -> Fallible {
@@ -175,7 +187,7 @@ impl VersionCopier {
         match (CopyStep::decide(name.mark(job), nacos, rollcall), record, &current) {
             (CopyStep::Follow, Some(record), _) => {
                 locked(&self.unconfirmed).insert(name.label(), name.digest(record));
-                write(job, name, record, current.as_ref())?;
+                let outcome = write(job, name, record, current.as_ref())?;
                 let is_written = |it: &VersionRecord| {
                     it.content == record.content && it.beta_ips == record.beta_ips
                 };
@@ -185,7 +197,7 @@ impl VersionCopier {
                     locked(&self.unconfirmed).remove(&name.label());
                 }
                 name.set_mark(job, nacos, Some(written.map_or(0, |it| rollcall_version(job, &it))));
-                Ok(CopyOutcome::Copied)
+                Ok(outcome)
             }
             (CopyStep::Follow, None, Some(current)) => {
                 if let Some(why) = obstacle {
@@ -216,11 +228,14 @@ fn write(
     name: VersionName<'_>,
     record: &VersionRecord,
     current: Option<&VersionRecord>,
-) -> Fallible {
+) -> Fallible<CopyOutcome> {
     if let Some(current) = current.filter(|_| !job.args.dry_run) {
-        let body = Value::from_iter(
-            name.fields(record).into_iter().map(|(field, it)| (field, it.0.as_deref())),
-        );
+        // The condition covers only the content. An omitted attribute keeps a simultaneous change.
+        let fields = name.fields(record).into_iter().zip(name.fields(current));
+        let written = fields.filter(|((field, new), (_, old))| {
+            !["type", "app", "description", "tags"].contains(field) || ***new != ***old
+        });
+        let body = Value::from_iter(written.map(|((field, it), _)| (field, it.0.as_deref())));
         return name.replace(job, body, current);
     }
     let path =
@@ -229,12 +244,13 @@ fn write(
     if job.args.dry_run {
         job.tally.plan_config(&report);
     }
-    if current.is_none()
-        && decode::<BatchActions>(&report)?.actions.first().is_some_and(|it| &**it == "skip")
-    {
-        return Err(StatusError::Refused("it was created in Rollcall meanwhile".to_owned()));
+    match decode::<BatchActions>(&report)?.actions.first().map(|it| &**it) {
+        Some("skip") if current.is_none() => {
+            Err(StatusError::Refused("it was created in Rollcall meanwhile".to_owned()))
+        }
+        Some("unchanged") => Ok(CopyOutcome::Unchanged),
+        _ => Ok(CopyOutcome::Copied),
     }
-    Ok(())
 }
 
 fn merge(
@@ -249,6 +265,5 @@ fn merge(
     if *current.content == merged {
         return Ok(CopyOutcome::Unchanged);
     }
-    name.replace(job, json!({"content": merged}), current)?;
-    Ok(CopyOutcome::Copied)
+    name.replace(job, json!({"content": merged}), current)
 }

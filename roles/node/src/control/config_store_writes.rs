@@ -1,16 +1,18 @@
 //! Commits clients' changes of config entries, and reads their history.
 
+use std::sync::Arc;
+
 use rollcall_admin::audit::audit_change;
 use rollcall_admin::config_checks::{warnings, with_base};
-use rollcall_admin::{AdminNode, ProposalError};
+use rollcall_admin::{AdminNode, ProposalError, ProposalOutcome};
 use rollcall_base::messages::ClientConfigWrite;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::config_store::ConfigOutcome;
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
 use rollcall_core::meta::MetaRefusal;
 use rollcall_core::meta::config_store::{
-    ConfigAuthor, ConfigCommand, ConfigRefusal, ConfigVersion, ConfigWrite, VersionPage,
-    VersionQuery,
+    ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigRefusal, ConfigVersion,
+    ConfigWrite, VersionPage, VersionQuery,
 };
 
 use super::Control;
@@ -22,34 +24,57 @@ impl Control {
         write: ClientConfigWrite,
     ) -> Result<ConfigOutcome, Refusal> {
         let ClientConfigWrite { caller, command, kept, memory: _memory } = write;
-        let is_audited = caller.is_operator && AccessKey::any_exists(&self.settings.state());
-        let audited = is_audited.then(|| describe(&command));
-        let keyless = if is_audited { "operator" } else { "" };
-        let author = ConfigAuthor {
+        let (command, kept) = with_base(self, command, kept, None).await;
+        let write = ConfigWrite::new(command.clone(), self.author(&caller), self.wall_ms());
+        let result = self.write_config(write.keeping(kept)).await;
+        if has_changed(&result) {
+            self.on_client_change(&caller, &command);
+        }
+        outcome_of(result)
+    }
+
+    /// Creates each entry unless it exists. The writes share their commits.
+    pub(super) async fn create_for_client(
+        &self,
+        caller: &Caller,
+        entries: Vec<Arc<ConfigEntry>>,
+    ) -> Vec<Result<ConfigOutcome, Refusal>> {
+        let queued = entries.into_iter().map(|entry| {
+            let (written, expected) = (Arc::clone(&entry), ConfigCondition::Absent);
+            let put = ConfigCommand::Put { entry: written, expected };
+            (entry, self.write_config(ConfigWrite::new(put, self.author(caller), self.wall_ms())))
+        });
+        let (queued, mut created, mut outcomes) = (Vec::from_iter(queued), Vec::new(), Vec::new());
+        for (entry, pending) in queued {
+            let result = pending.await;
+            created.extend(has_changed(&result).then_some(entry));
+            outcomes.push(outcome_of(result));
+        }
+        if !created.is_empty() {
+            let command = ConfigCommand::PutAll { entries: created, overwrite: false };
+            self.on_client_change(caller, &command);
+        }
+        outcomes
+    }
+
+    fn is_audited(&self, caller: &Caller) -> bool {
+        caller.is_operator && AccessKey::any_exists(&self.settings.state())
+    }
+
+    fn author(&self, caller: &Caller) -> ConfigAuthor {
+        let keyless = if self.is_audited(caller) { "operator" } else { "" };
+        ConfigAuthor {
             name: caller.principal.as_ref().map_or(keyless, |it| &it.name).into(),
             address: Some(caller.peer.ip().to_canonical()),
             protocol: caller.protocol.as_str().into(),
-        };
-        let (command, kept) = with_base(self, command, kept, None).await;
-        let write = ConfigWrite::new(command.clone(), author, self.wall_ms()).keeping(kept);
-        match self.write_config(write).await {
-            Ok(outcome) => {
-                if outcome.applied.changed_configs() > 0 {
-                    warnings::log(self, &command);
-                }
-                if let Some((action, params)) = audited
-                    && outcome.applied.changed_configs() > 0
-                {
-                    let who = audited_name(&caller);
-                    audit_change(action, &params, &who, Some(caller.peer), None);
-                }
-                Ok(ConfigOutcome::Written)
-            }
-            Err(ProposalError::Refused(MetaRefusal::Config(refusal))) => match refusal {
-                ConfigRefusal::Conflict => Ok(ConfigOutcome::Conflict),
-                refusal => Err(refusal.into()),
-            },
-            Err(error) => Err(unavailable(error)),
+        }
+    }
+
+    fn on_client_change(&self, caller: &Caller, command: &ConfigCommand) {
+        warnings::log(self, command);
+        if self.is_audited(caller) {
+            let (action, params) = describe(command);
+            audit_change(action, &params, &audited_name(caller), Some(caller.peer), None);
         }
     }
 
@@ -65,6 +90,21 @@ impl Control {
         id: u64,
     ) -> Result<Option<Box<ConfigVersion>>, Refusal> {
         Ok(self.config_version(id).await.map_err(unavailable)?.map(Box::new))
+    }
+}
+
+fn has_changed(result: &Result<ProposalOutcome, ProposalError>) -> bool {
+    result.as_ref().is_ok_and(|it| it.applied.changed_configs() > 0)
+}
+
+fn outcome_of(result: Result<ProposalOutcome, ProposalError>) -> Result<ConfigOutcome, Refusal> {
+    match result {
+        Ok(_) => Ok(ConfigOutcome::Written),
+        Err(ProposalError::Refused(MetaRefusal::Config(refusal))) => match refusal {
+            ConfigRefusal::Conflict => Ok(ConfigOutcome::Conflict),
+            refusal => Err(refusal.into()),
+        },
+        Err(error) => Err(unavailable(error)),
     }
 }
 

@@ -28,6 +28,9 @@ impl Control {
             ControlRequest::WriteConfig(request, respond) => {
                 respond(self.write_for_client(*request).await)
             }
+            ControlRequest::CreateConfigs(caller, entries, respond) => {
+                respond(self.create_for_client(&caller, entries).await)
+            }
             ControlRequest::ListConfigVersions(query, respond) => {
                 respond(self.versions_for_client(*query).await)
             }

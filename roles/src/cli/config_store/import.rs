@@ -1,13 +1,18 @@
 //! `rollcall config import`: checks all files, first here and then on the node, and only then stores
 //! their entries.
 
+use std::collections::BTreeMap;
+
 use rollcall_admin::config_store::import::{ImportAction, ImportReport};
 use rollcall_admin::config_store::record::{self, ConfigRecord};
+use rollcall_base::config_store::aliases;
 use rollcall_base::config_store::archive::Export;
 use rollcall_base::config_store::bundle::{BundleReader, ImportTarget, group_counts};
+use rollcall_core::meta::config_store::ConfigEntry;
+use rollcall_core::meta::namespaces::is_alias;
 
 use super::upload::{self, NamespaceOutcome};
-use crate::cli::args::ImportArgs;
+use crate::cli::args::{ImportArgs, OnConflict};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
@@ -15,13 +20,8 @@ use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
 pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, Error> {
-    let (bundle, is_single_export) = read(args)?;
-    let records = bundle.entries.iter().map(|entry| ConfigRecord {
-        created_ms: None,
-        modified_ms: None,
-        ..ConfigRecord::of(entry)
-    });
-    let records: Vec<_> = records.collect();
+    let (bundle, is_single_export) = read(client, args)?;
+    let records: Vec<_> = bundle.entries.iter().map(record_of).collect();
     let plan = upload::check(client, &records, args.on_conflict)?;
     // If the node refuses the command, its reason is the only line.
     bundle.warnings.iter().for_each(|warning| warn(warning));
@@ -56,8 +56,25 @@ pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, E
     Ok(created.then(table(["NAMESPACE", "GROUP", "ENTRIES"], rows)).then(Output::line(summary)))
 }
 
+fn record_of(entry: &ConfigEntry) -> ConfigRecord {
+    ConfigRecord { created_ms: None, modified_ms: None, ..ConfigRecord::of(entry) }
+}
+
+/// Asks the node which namespaces are the default one, and moves their entries there.
+fn resolve_aliases(client: &CommandClient, bundle: &mut Export) -> Result<(), StatusError> {
+    let by_namespace = bundle.entries.iter().map(|it| (it.key().namespace(), it));
+    let samples: BTreeMap<_, _> = by_namespace.filter(|(id, _)| is_alias(id)).collect();
+    let mut defaults = Vec::new();
+    for entry in samples.into_values() {
+        defaults
+            .extend(upload::check(client, &[record_of(entry)], OnConflict::Skip)?.default_aliases);
+    }
+    aliases::move_to_default(bundle, |id| defaults.iter().any(|it| it == id));
+    Ok(())
+}
+
 /// Reads all files, and reports the invalid entries. Also returns whether they are a single export.
-fn read(args: &ImportArgs) -> Result<(Export, bool), Error> {
+fn read(client: &CommandClient, args: &ImportArgs) -> Result<(Export, bool), Error> {
     let (namespace, group) = (args.namespace.as_deref(), args.group.as_deref());
     let any_key = record::key(namespace.unwrap_or_default(), group.unwrap_or_default(), "any");
     let any_key = any_key.map_err(Error::input)?;
@@ -73,6 +90,7 @@ fn read(args: &ImportArgs) -> Result<(Export, bool), Error> {
     }
     let is_single_export = reader.has_zip_file() && args.files.len() == 1 && group.is_none();
     let mut bundle = reader.finish();
+    resolve_aliases(client, &mut bundle)?;
     let refusal = if bundle.entries.is_empty() && bundle.namespaces.is_empty() {
         "found no entry to import; an export has files GROUP/DATA_ID, a SQL dump has rows of config_info, and other files need --group"
     } else if !bundle.invalid.is_empty() && !args.skip_invalid {
@@ -144,6 +162,7 @@ fn obstacles(records: &[ConfigRecord], plan: &ImportReport) -> Vec<String> {
         });
     let mut lines: Vec<_> = conflicts.collect();
     if !lines.is_empty() {
+        lines.extend(plan.uncompared_note());
         let advice = "nothing was imported; use --on-conflict skip or --on-conflict overwrite";
         lines.push(advice.to_owned());
     } else if let Some(why) = plan.lack_of_room() {
@@ -201,8 +220,7 @@ mod tests {
                 free_bytes,
                 added_memory_bytes: 20,
                 free_memory_bytes,
-                created_namespaces: Vec::new(),
-                warnings: Vec::new(),
+                ..ImportReport::default()
             };
             obstacles(&[], &plan).is_empty()
         };

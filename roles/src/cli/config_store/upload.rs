@@ -111,6 +111,8 @@ fn send(
         total.free_memory_bytes = total.free_memory_bytes.min(report.free_memory_bytes);
         total.added_memory_bytes =
             total.added_memory_bytes.saturating_add(report.added_memory_bytes);
+        total.uncompared += report.uncompared;
+        total.default_aliases.extend(report.default_aliases);
         total.actions.extend(report.actions);
         total.warnings.extend(report.warnings);
         total.added_bytes = total.added_bytes.saturating_add(report.added_bytes);

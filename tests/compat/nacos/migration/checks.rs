@@ -142,3 +142,19 @@ fn a_garbled_response_fails_the_import_and_deletes_nothing() {
         });
     }
 }
+
+#[test]
+fn an_entry_of_a_tenant_named_like_the_default_one_does_not_replace_that_entry() {
+    let (nacos, node) = (StandIn::start(NacosRelease::V2), crate::nacos::node(1));
+    let own = r#"{"configs":[{"namespace":"null","dataId":"a","createdMs":1,"content":"own"}]}"#;
+    assert_eq!(http::post(nacos.node.addresses.meta, "/api/configs/import", own).status, 200);
+    nacos.publish(super::GROUP, "a", "default");
+    super::config(&node, "set a default").expect("a stored entry");
+
+    let output = nacos.import(slice::from_ref(&node)).output();
+
+    assert!(output.status.success(), "{output:?}");
+    let contents =
+        ["public", "null"].map(|it| super::config(&node, &format!("get a --namespace {it}")));
+    assert_eq!(contents.each_ref().map(Option::as_deref), [Some("default"), Some("own")]);
+}

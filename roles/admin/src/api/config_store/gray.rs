@@ -26,7 +26,7 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
 /// `GET /api/config/gray?namespace=&group=&dataId=`.
 pub(crate) async fn status(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &[])?;
-    let key = config_store::key_in(&call.params)?;
+    let key = config_store::key_in(node, &call.params)?;
     if !call.configs.may_list(&key) {
         call.configs.check_read(&key)?;
     }
@@ -39,7 +39,7 @@ pub(crate) async fn status(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
 /// `POST /api/config/gray/widen?namespace=&group=&dataId=&betaIps=`.
 pub(crate) async fn widen(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_change(call, &["betaIps"])?;
-    let key = config_store::key_in(&call.params)?;
+    let key = config_store::key_in(node, &call.params)?;
     let addresses = call.params.raw("betaIps").ok_or_else(|| ApiError::missing("betaIps"))?;
     let is_changed = editor(node, call)?.widen_beta(&key, addresses).await?;
     Ok(success(json!({ "changed": is_changed })))
@@ -51,7 +51,7 @@ pub(crate) async fn promote(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     check_change(call, &["gray", "ifMd5", "replacesMd5", "force"])?;
-    let (key, name) = (config_store::key_in(&call.params)?, required_name_in(&call.params)?);
+    let (key, name) = (config_store::key_in(node, &call.params)?, required_name_in(&call.params)?);
     let replaces = Replaces::from_params(&call.params)?;
     let md5 = call.params.raw("ifMd5");
     let warnings = editor(node, call)?.promote_gray(&key, &name, md5, replaces).await?;
@@ -64,7 +64,7 @@ pub(crate) async fn promote(
 /// `POST /api/config/gray/stop?namespace=&group=&dataId=&gray=&ifMd5=&via=`.
 pub(crate) async fn stop(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_change(call, &["gray", "ifMd5", "via"])?;
-    let (key, name) = (config_store::key_in(&call.params)?, required_name_in(&call.params)?);
+    let (key, name) = (config_store::key_in(node, &call.params)?, required_name_in(&call.params)?);
     editor(node, call)?.stop_gray(&key, &name, call.params.raw("ifMd5")).await?;
     Ok(reply::success())
 }

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 use super::{check_key_parameters, check_no_body, editor, limit_in, success, write_entry};
 use crate::api::{ApiCall, chunked};
 use crate::auth::audit::with_detail;
-use crate::config_store;
 use crate::config_store::rollback::Rollback;
 use crate::config_store::versions::{self, VersionSearch};
 use crate::node::AdminNode;
@@ -21,7 +20,7 @@ const DEFAULT_LIMIT: usize = 100;
 pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["named", "deleted", "below", "limit"])?;
     let limit = limit_in(&call.params, DEFAULT_LIMIT, limits::CONFIG_VERSIONS_PAGE_MAX)?;
-    let search = VersionSearch::from_params(&call.params)?;
+    let search = VersionSearch::from_params(node, &call.params).await?;
     search.check(&call.configs)?;
     let is_stale = search.below.is_none() && settings::may_be_stale(node).await;
     let found = search.run(node, &call.configs, limit).await?;
@@ -43,7 +42,7 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
 /// `GET /api/config/version?namespace=&group=&dataId=&version=`.
 pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["version"])?;
-    let key = config_store::key_in(&call.params)?;
+    let key = versions::key_in(node, &call.params).await?;
     let id = versions::id_in(&call.params, "version")?;
     call.configs.check_read(&key)?;
     let is_applied = id.is_some_and(|id| id <= versions::last_id(node));
@@ -73,7 +72,7 @@ pub(crate) async fn roll_back(
 ) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["version", "before", "ifMd5", "ifAbsent"])?;
     check_no_body(call)?;
-    let rollback = Rollback::from_params(&call.params)?;
+    let rollback = Rollback::from_params(node, &call.params).await?;
     let (target, is_changed) = rollback.perform(&editor(node, call)?).await?;
     let warnings = super::warnings_of(node, call, std::slice::from_ref(&target.entry)).await;
     let data = json!({

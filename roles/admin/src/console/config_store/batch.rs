@@ -1,7 +1,8 @@
 //! What an import and a copy share: a preview of the entries, and then storing them.
 //!
 //! The node keeps nothing between the two requests. The browser sends the form again with the checksum of
-//! the preview, and the node stores the entries only if a preview would still be the same.
+//! the preview, and the node stores the entries only if a preview would still be the same. Each write
+//! has the condition that its entry is still as previewed.
 
 mod plan;
 mod preview;
@@ -15,13 +16,13 @@ use rollcall_core::limits;
 use rollcall_core::meta::config_store::ConfigEntry;
 use rollcall_core::protocol::nacos::Form;
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
-use rollcall_io::http::HttpResponse;
+use rollcall_io::http::{ClientPresence, HttpResponse};
 
 use self::plan::BatchPlan;
 use super::{PROTOCOL, form_response};
 use crate::api::ApiCall;
 use crate::auth::audit::with_detail;
-use crate::config_store::import::{self, ImportAction};
+use crate::config_store::import::{self, Consent, ImportAction};
 use crate::console::{PageContext, SIGN_IN, figures, link, paths, redirect};
 
 /// The values of the field `onConflict`, with their labels.
@@ -109,7 +110,10 @@ impl BatchForm<'_> {
         step: BatchStep,
         batch: Result<EntryBatch, ApiError>,
     ) -> HttpResponse {
-        let planned = async { BatchPlan::new(self.context, batch?, self.fields).await };
+        let planned = async {
+            self.check_present()?;
+            BatchPlan::new(self.context, batch?, self.fields).await
+        };
         let plan = match planned.await {
             Ok(plan) => plan,
             Err(error) => return self.refuse("Nothing was stored", &error, &html! {}),
@@ -123,23 +127,34 @@ impl BatchForm<'_> {
             let ids: Vec<_> = plan.batch.namespaces.iter().map(|(id, _)| id.as_str()).collect();
             detail = format!("namespaces={} {detail}", ids.join(","));
         }
-        let response = match plan.check_reviewed(&self.fields.reviewed) {
-            Ok(()) => self.store(plan.batch).await.unwrap_or_else(|error| {
-                self.refuse(
-                    "Some entries may not be stored, and it is safe to try again",
-                    &error,
-                    &html! {},
-                )
-            }),
-            Err(error) => {
-                self.refuse("Nothing was stored", &error, &preview::render(self, &plan).await)
-            }
-        };
+        let response =
+            match self.check_present().and_then(|()| plan.check_reviewed(&self.fields.reviewed)) {
+                Ok(()) => self.store(plan).await.unwrap_or_else(|error| {
+                    self.refuse(
+                        "Some entries may not be stored, and it is safe to try again",
+                        &error,
+                        &html! {},
+                    )
+                }),
+                Err(error) => {
+                    self.refuse("Nothing was stored", &error, &preview::render(self, &plan).await)
+                }
+            };
         with_detail(response, detail)
     }
 
+    fn check_present(&self) -> Result<(), ApiError> {
+        match presence(self.call).has_left() {
+            true => Err(ApiError::Unavailable {
+                why: "the browser has closed the connection".to_owned(),
+            }),
+            false => Ok(()),
+        }
+    }
+
     /// Stores the batch, and redirects to the list that has its entries.
-    async fn store(&self, batch: EntryBatch) -> Result<HttpResponse, ApiError> {
+    async fn store(&self, plan: BatchPlan) -> Result<HttpResponse, ApiError> {
+        let BatchPlan { batch, mut checked, .. } = plan;
         let PageContext { node, configs, .. } = *self.context;
         let mut namespaces = batch.entries.iter().map(|it| it.key().namespace());
         let only = namespaces.next().filter(|first| namespaces.all(|it| it == *first));
@@ -149,7 +164,8 @@ impl BatchForm<'_> {
             import::create_namespaces(node, configs, &batch.namespaces).await?;
         }
         let editor = self.call.config_editor(node, PROTOCOL);
-        let report = import::store(&editor, batch.entries, self.fields.on_conflict).await?;
+        checked.store(&editor, Consent::Preview).await?;
+        let report = checked.report;
         for (name, action) in OUTCOMES {
             list +=
                 &format!("&{name}={}", report.actions.iter().filter(|it| **it == action).count());
@@ -162,6 +178,11 @@ impl BatchForm<'_> {
         let response = form_response(self.context, error.status(), &(self.render)(&section));
         reply::with_result(response, ChangeResult::Refused(error.to_string()))
     }
+}
+
+/// Shows whether the browser still waits for the response to a form.
+pub(super) fn presence(call: &ApiCall) -> ClientPresence {
+    call.request.head.extensions.get().cloned().unwrap_or_default()
 }
 
 /// The end of both forms. `advice` follows the message about a failed request.

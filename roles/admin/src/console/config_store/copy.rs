@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::meta::config_store::ConfigKey;
+use rollcall_core::meta::namespaces::resolve;
 use rollcall_core::protocol::nacos::Form;
 use rollcall_io::http::HttpResponse;
 
@@ -78,11 +79,12 @@ async fn copies(
     record::key(&fields.namespace, &fields.group, "any").map_err(invalid)?;
     keys.iter().try_for_each(|key| context.configs.check_read(key))?;
     settings::require_current(context.node).await?;
+    let namespace = resolve(context.node.meta().configs(), &fields.namespace);
     let (mut records, mut warnings) = (Vec::new(), Vec::new());
     for key in keys {
         let source = config_store::find(context.node, key)?;
         records.push(ConfigRecord {
-            namespace: fields.namespace.clone(),
+            namespace: namespace.to_owned(),
             group: if fields.group.is_empty() { key.group() } else { &fields.group }.to_owned(),
             created_ms: None,
             modified_ms: None,

@@ -6,10 +6,12 @@
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::meta::config_store::{ConfigCondition, ConfigEntry, ConfigKey, GrayRule};
+use rollcall_core::meta::namespaces;
 use rollcall_core::model::names::{Name, mix};
 
 use super::textarea;
 use crate::config_store::{ConfigEdit, gray, record};
+use crate::node::AdminNode;
 
 /// How messages name the results of [`Draft::attributes`].
 const ATTRIBUTE_NAMES: [&str; 5] = ["type", "application", "description", "tags", "addresses"];
@@ -84,8 +86,9 @@ impl<'a> Draft<'a> {
         }
     }
 
-    pub(super) fn key(&self) -> Result<ConfigKey, ApiError> {
+    pub(super) fn key(&self, node: &dyn AdminNode) -> Result<ConfigKey, ApiError> {
         record::key(self.namespace, self.group, self.data_id)
+            .map(|key| namespaces::resolve_key(node.meta().configs(), key))
             .map_err(|why| ApiError::Invalid { why })
     }
 

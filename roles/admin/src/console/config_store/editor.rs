@@ -43,7 +43,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
         };
         return Ok(form(context, &draft, &html! {}));
     }
-    let key = config_store::key_in(context.params)?;
+    let key = config_store::key_in(context.node, context.params)?;
     let entry = match gray::name_in(context.params)? {
         Some(name) => Some(config_store::find_version(context.node, &key, &name)?),
         // The browser may have a draft of an entry that has been deleted.
@@ -97,7 +97,7 @@ pub(crate) async fn save(
 ) -> Result<HttpResponse, ApiError> {
     let form = parse_form(&call.request)?;
     let draft = Draft::submitted(&form);
-    let key = match draft.key() {
+    let key = match draft.key(context.node) {
         Ok(key) => key,
         Err(error) => return Ok(retry(context, &draft, &error).await),
     };
@@ -167,7 +167,7 @@ pub(super) fn parse_form(request: &HttpRequest) -> Result<Params, ApiError> {
 
 /// What publishing the draft would change, and the button that does it.
 async fn review_section(context: &PageContext<'_>, draft: &Draft<'_>) -> Result<Markup, ApiError> {
-    let key = draft.key()?;
+    let key = draft.key(context.node)?;
     context.configs.check_write(&key)?;
     let [current, base] = stored(context, &key, draft)?;
     if let Some(current) = current.as_ref().filter(|_| draft.md5.is_empty()) {
@@ -231,7 +231,7 @@ fn respond(
 
 fn form(context: &PageContext<'_>, draft: &Draft<'_>, review: &Markup) -> Markup {
     let is_new = draft.md5.is_empty() && !draft.is_gray;
-    let key = draft.key().ok().filter(|_| !is_new);
+    let key = draft.key(context.node).ok().filter(|_| !is_new);
     let gray_name = draft.gray_name().ok().filter(|_| !draft.md5.is_empty()).unwrap_or_default();
     let back = key.as_ref().map(|key| page_of(key, &gray_name));
     let title = match (draft.is_gray, draft.md5) {

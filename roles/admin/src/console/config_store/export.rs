@@ -93,7 +93,8 @@ pub(crate) async fn download(
 }
 
 async fn select(context: &PageContext<'_>) -> Result<SelectedExport, ApiError> {
-    let mut selection = ExportSelection::from_params(context.params, context.configs)?;
+    let mut selection =
+        ExportSelection::from_params(context.node, context.params, context.configs)?;
     let is_stale = may_be_stale(context.node).await;
     let store = context.node.meta().configs().clone();
     background::run(move || {

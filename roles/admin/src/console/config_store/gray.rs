@@ -91,7 +91,7 @@ fn notices(status: &GrayStatus, is_shown: impl Fn(&str) -> bool) -> Markup {
 
 /// The gray version that the parameters name.
 fn requested(context: &PageContext<'_>) -> Result<Arc<ConfigEntry>, ApiError> {
-    let key = config_store::key_in(context.params)?;
+    let key = config_store::key_in(context.node, context.params)?;
     config_store::find_version(context.node, &key, &required_name_in(context.params)?)
 }
 
@@ -210,7 +210,7 @@ fn confirmation(
 
 /// `POST /console/config/gray/widen?namespace=&group=&dataId=`, with the form field `betaIps`.
 pub(crate) async fn widen(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
-    let (key, form) = (config_store::key_in(&call.params)?, parse_form(&call.request)?);
+    let (key, form) = (config_store::key_in(node, &call.params)?, parse_form(&call.request)?);
     let addresses = form.raw("betaIps").unwrap_or_default();
     call.config_editor(node, PROTOCOL).widen_beta(&key, addresses).await?;
     Ok(redirect(&(gray_link(paths::CONFIG_GRAY, &key, BETA) + "&done=true")))
@@ -221,7 +221,7 @@ pub(crate) async fn promote(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
-    let (key, name) = (config_store::key_in(&call.params)?, required_name_in(&call.params)?);
+    let (key, name) = (config_store::key_in(node, &call.params)?, required_name_in(&call.params)?);
     let (md5, replaces) = (call.params.raw("ifMd5"), Replaces::from_params(&call.params)?);
     call.config_editor(node, PROTOCOL).promote_gray(&key, &name, md5, replaces).await?;
     Ok(redirect(&(entry_link(paths::CONFIG, &key) + "&done=true")))
@@ -229,7 +229,7 @@ pub(crate) async fn promote(
 
 /// `POST /console/config/gray/stop?namespace=&group=&dataId=&gray=`.
 pub(crate) async fn stop(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
-    let (key, name) = (config_store::key_in(&call.params)?, required_name_in(&call.params)?);
+    let (key, name) = (config_store::key_in(node, &call.params)?, required_name_in(&call.params)?);
     call.config_editor(node, PROTOCOL).stop_gray(&key, &name, None).await?;
     Ok(redirect(&match config_store::find(node, &key) {
         Ok(_) => entry_link(paths::CONFIG, &key) + "&done=true",

@@ -5,16 +5,20 @@ use std::sync::Arc;
 
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use maud::{Markup, html};
+use rollcall_base::config_store::aliases;
 use rollcall_base::config_store::archive::{self, Export};
 use rollcall_base::config_store::bundle::{BundleReader, ImportTarget};
 use rollcall_base::config_store::transfer::ImportMemory;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::Permission;
 use rollcall_core::limits;
+use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
+use rollcall_core::meta::config_store::dump::WorkBudget;
+use rollcall_core::meta::namespaces::resolve;
 use rollcall_core::protocol::nacos::Form;
-use rollcall_io::http::HttpResponse;
+use rollcall_io::http::{ClientPresence, HttpResponse};
 
-use super::batch::{BatchFields, BatchForm, BatchStep, EntryBatch, form_end};
+use super::batch::{BatchFields, BatchForm, BatchStep, EntryBatch, form_end, presence};
 use super::{background, heading, permission_notice};
 use crate::api::ApiCall;
 use crate::config_store::record;
@@ -61,12 +65,20 @@ async fn submit(
     let content_type = content_type.unwrap_or_default().to_vec();
     let (body, now_ms) = (call.request.body.clone(), context.now_ms);
     let mut memory = ImportMemory::new(Arc::clone(context.node.facts().listings.transfers()));
-    let upload = background::run(move || {
+    let (presence, store) = (presence(call), context.node.meta().configs().clone());
+    let upload = background::run_upload(move || {
         // The parser's error may quote a part of the body.
         let form = Form::of_request(None, Some(&content_type), &body);
         let form = form.map_err(|_| ApiError::Body { why: "is not a valid form".to_owned() })?;
         let fields = BatchFields::of(&form)?;
-        let export = read(&Form::files(&content_type, &body), &fields, &mut memory);
+        let export = read(&Form::files(&content_type, &body), &fields, &mut memory, &presence).map(
+            |mut export| {
+                aliases::move_to_default(&mut export, |id| {
+                    resolve(&store, id) == DEFAULT_NAMESPACE
+                });
+                export
+            },
+        );
         Ok::<_, ApiError>((fields, export.and_then(|it| to_batch(it, now_ms)), memory))
     });
     let (fields, batch, _memory) = upload.await??;
@@ -85,6 +97,7 @@ fn read(
     files: &[(&str, &[u8])],
     fields: &BatchFields,
     memory: &mut ImportMemory,
+    presence: &ClientPresence,
 ) -> Result<Export, ApiError> {
     let invalid = |why| ApiError::Invalid { why };
     if files.is_empty() {
@@ -99,9 +112,12 @@ fn read(
         if reserved.is_ok() {
             reserved = memory.add(bytes);
         }
-        reserved.is_ok()
+        reserved.is_ok() && !presence.has_left()
     };
-    let mut reader = BundleReader::new(ImportTarget { namespace, group }, &mut reserve);
+    let (bytes, watched) = (files.iter().map(|(_, it)| it.len()).sum(), presence.clone());
+    let work = WorkBudget::of_upload(bytes, move || watched.has_left());
+    let mut reader =
+        BundleReader::new(ImportTarget { namespace, group }, &mut reserve).with_work(work);
     let added = files.iter().try_for_each(|&(name, bytes)| {
         let added = reader.add_file(name, &mut Cursor::new(bytes));
         added.map_err(|why| invalid(format!("cannot import {name:.256}: {why}")))

@@ -21,7 +21,7 @@ const STATES: [(&str, ListenerState); 3] = [
 
 /// `/console/config/listeners?namespace=&group=&dataId=&state=&after=`.
 pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
-    let key = config_store::key_in(context.params)?;
+    let key = config_store::key_in(context.node, context.params)?;
     let after = position(context)?;
     let (ClusterListeners { list, unanswered }, next) =
         cluster_page(context.node, &key, after).await;

@@ -84,7 +84,10 @@ async fn store(context: &PageContext<'_>, fields: &Params) -> Result<String, Api
     let description = Some(text("description")).filter(|it| !it.is_empty());
     let info = NamespaceInfo::new(text("name"), description).map_err(invalid)?;
     let id = new_id(text("id"), host::random_bytes()).map_err(invalid)?;
-    let why = format!("namespace {id} already exists");
+    let why = match namespaces::check_new_id(&id) {
+        Ok(()) => format!("namespace {id} already exists"),
+        Err(error) => error.to_string(),
+    };
     let mut created =
         import::create_namespaces(context.node, context.configs, &[(id, info)]).await?;
     created.pop().ok_or(ApiError::Conflict { why })

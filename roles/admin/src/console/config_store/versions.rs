@@ -16,7 +16,7 @@ use super::{
 };
 use crate::api::ApiCall;
 use crate::config_store;
-use crate::config_store::rollback::Rollback;
+use crate::config_store::rollback::{self, Rollback};
 use crate::config_store::versions::{self, VersionSearch};
 use crate::console::namespaces::Namespace;
 use crate::console::paths::{CONFIG, CONFIG_HISTORY, CONFIG_ROLLBACK, CONFIG_VERSION};
@@ -43,7 +43,7 @@ pub(super) async fn latest(context: &PageContext<'_>, key: &ConfigKey) -> Option
 
 /// `/console/config/history?namespace=&group=&dataId=&named=&deleted=&below=`.
 pub(crate) async fn list_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
-    let search = VersionSearch::from_params(context.params)?;
+    let search = VersionSearch::from_params(context.node, context.params).await?;
     let title = match &search.key {
         Some(key) => entry_heading(context, key, "Versions"),
         None => heading("Recent changes"),
@@ -122,7 +122,7 @@ fn row_action(version: &VersionSummary, is_latest: bool) -> Markup {
 
 /// `/console/config/version?namespace=&group=&dataId=&version=`.
 pub(crate) async fn version_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
-    let key = config_store::key_in(context.params)?;
+    let key = versions::key_in(context.node, context.params).await?;
     if !context.configs.may_read(&key) {
         return Ok(
             html! { (entry_heading(context, &key, "Version")) (permission_notice(context, Permission::ReadConfig)) },
@@ -157,7 +157,7 @@ pub(crate) async fn version_page(context: &PageContext<'_>) -> Result<Markup, Ap
 
 /// `GET /console/config/rollback?namespace=&group=&dataId=&version=&before=`.
 pub(crate) async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup, ApiError> {
-    let rollback = Rollback::from_params(context.params)?;
+    let rollback = Rollback::from_params(context.node, context.params).await?;
     let key = &rollback.key;
     if !context.configs.may_read(key) {
         return Ok(
@@ -168,8 +168,10 @@ pub(crate) async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup
     let gray_name = target.entry.gray_name();
     let current = config_store::find_version(context.node, key, gray_name).ok();
     // The rollback replaces only what this page shows.
-    let condition =
-        current.as_ref().map_or("&ifAbsent=true".to_owned(), |it| format!("&ifMd5={}", it.md5()));
+    let condition = match &current {
+        Some(it) => format!("&ifMd5={}&reviewed={}", it.md5(), rollback::checksum(it)),
+        None => "&ifAbsent=true".to_owned(),
+    };
     let comparison = compare(current, Some(Arc::clone(&target.entry))).await;
     Ok(html! {
         (entry_heading(context, key, &format!("Roll back to {target}?")))
@@ -191,7 +193,7 @@ pub(crate) async fn roll_back(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
-    let rollback = Rollback::from_params(&call.params)?;
+    let rollback = Rollback::from_params(node, &call.params).await?;
     rollback.perform(&call.config_editor(node, PROTOCOL)).await?;
     Ok(redirect(&(entry_link(CONFIG, &rollback.key) + "&done=true")))
 }

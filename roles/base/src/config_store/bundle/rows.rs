@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use rollcall_core::meta::config_store::dump::{ConfigInfoRow, NacosDump, SqlValue, TenantInfoRow};
 use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey, DEFAULT_NAMESPACE};
-use rollcall_core::protocol::nacos::tools::namespaces::{NamespaceInfo, check_id};
+use rollcall_core::meta::namespaces::check_new_id;
+use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 
 use crate::config_store::archive::Export;
 use crate::config_store::imported_entry::ImportedAttributes;
@@ -74,7 +75,7 @@ fn entry(
 }
 
 fn info(id: &str, row: &TenantInfoRow) -> Result<NamespaceInfo, String> {
-    check_id(id)?;
+    check_new_id(id).map_err(|error| error.to_string())?;
     let name = Some(text(&row.name)).filter(|it| !it.is_empty());
     NamespaceInfo::new(name.unwrap_or(id), row.description.as_deref())
 }

@@ -8,8 +8,9 @@ use rollcall_base::config_store::archive::{
     self, ArchiveError, Export, ExportFormat, UnlistedFiles,
 };
 use rollcall_base::config_store::transfer::{ImportMemory, export_body};
+use rollcall_base::messages::control::CreateConfigs;
 use rollcall_core::auth::Permission;
-use rollcall_core::gateway::config_store::{ImportPlan, ImportPolicy};
+use rollcall_core::gateway::config_store::{ConfigOutcome, ImportPlan, ImportPolicy};
 use rollcall_core::gateway::{Caller, Refusal};
 use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey};
 use rollcall_core::protocol::nacos::Form;
@@ -76,6 +77,11 @@ impl Gateway {
         let (grant, permission) = (self.config_grant(caller), Permission::WriteConfig);
         self.guard.borrow().check_any_config(&grant, permission)?;
         let _permit = self.configs.archives.acquire(caller.peer.ip()).await?;
+        // An entry that only this node still has must not be reported as existing.
+        if upload.policy != ImportPolicy::Overwrite {
+            self.control.catch_up(caller.peer.ip()).await?;
+        }
+        let policy = upload.policy;
         let (guard, store, now_ms) =
             (self.guard.borrow().clone(), self.configs(), Clock::now().wall_ms);
         let mut memory = ImportMemory::new(Arc::clone(&self.transfer_memory));
@@ -83,28 +89,48 @@ impl Gateway {
             let Export { entries, mut invalid, warnings, .. } = unpack(&upload, &mut memory)?;
             entries.iter().try_for_each(|it| guard.check_config(&grant, permission, it.key()))?;
             invalid.extend(warnings);
-            let plan = ImportPlan::new(&store, entries, upload.policy, now_ms);
+            let plan = ImportPlan::new(&store, entries, policy, now_ms);
             let report_bytes = report_memory_bytes(&plan.skipped, &invalid);
             Ok::<_, ImportFailure>((plan, invalid, report_bytes, memory))
         });
-        let (plan, unrecognized, report_bytes, _unpacked) = planned.await??;
-        let ImportPlan { writes, failed, skipped } = plan;
+        let (mut plan, unrecognized, report_bytes, _unpacked) = planned.await??;
         // A refusal after the writes would hide that they have happened.
         let memory = self.reserve(TransferKind::Response, report_bytes).await?;
         let mut written = 0;
-        for (command, kept) in writes {
-            let count = command.keys().count();
-            let result =
-                self.write_config(caller, command, kept, TransferReservation::default()).await;
-            result.map_err(|it| {
-                Refusal::new(
-                    it.kind,
-                    format!("the import stopped after {written} entries: {}", it.message),
-                )
-            })?;
-            written += count;
-        }
+        self.carry_out(caller, &mut plan, policy, &mut written).await.map_err(|it| {
+            let message = format!("the import stopped after {written} entries: {}", it.message);
+            Refusal::new(it.kind, message)
+        })?;
+        let ImportPlan { failed, skipped, .. } = plan;
         Ok(ImportOutcome { written, failed, skipped, unrecognized, memory })
+    }
+
+    /// Sends the writes of a plan, and records their results in it and in `written`.
+    async fn carry_out(
+        &self,
+        caller: &Caller,
+        plan: &mut ImportPlan,
+        policy: ImportPolicy,
+        written: &mut usize,
+    ) -> Result<(), Refusal> {
+        for (command, kept) in std::mem::take(&mut plan.overwrites) {
+            let count = command.keys().count();
+            self.write_config(caller, command, kept, TransferReservation::default()).await?;
+            *written += count;
+        }
+        while let Some(entries) = plan.creations.pop_front() {
+            let request = CreateConfigs(Box::new(caller.clone()), entries.clone());
+            let mut result = Ok(());
+            for (entry, outcome) in entries.iter().zip(self.control.write_config(request).await?) {
+                match outcome {
+                    Ok(ConfigOutcome::Written) => *written += 1,
+                    Ok(ConfigOutcome::Conflict) => plan.on_exists(entry.key().clone(), policy),
+                    Err(refusal) => result = result.and(Err(refusal)),
+                }
+            }
+            result?;
+        }
+        Ok(())
     }
 }
 

@@ -9,11 +9,10 @@ use rollcall_base::config::redaction::redact_echo;
 use rollcall_base::config_store::archive::ExportFormat;
 use rollcall_base::http::reply;
 use rollcall_base::http::time::utc;
-use rollcall_core::gateway::config_store::{
-    ConfigFilter, ConfigSearch, ImportPolicy, namespace_in,
-};
+use rollcall_core::gateway::config_store::{ConfigFilter, ConfigSearch, ImportPolicy};
 use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
 use rollcall_core::meta::config_store::ConfigKey;
+use rollcall_core::meta::namespaces;
 use rollcall_core::protocol::http::parameters::number;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::HttpResponse;
@@ -84,7 +83,7 @@ impl ConfigStoreHandler {
         let upload = ImportUpload {
             content_type: header(request, "content-type").unwrap_or_default().into(),
             body: request.http.body.clone(),
-            namespace: checked(namespace_in(&self.gateway.configs(), given))?.to_owned(),
+            namespace: checked(namespaces::resolve(&self.gateway.configs(), given))?.to_owned(),
             policy: policy
                 .ok_or_else(|| malformed("parameter policy must be ABORT, SKIP or OVERWRITE"))?,
         };

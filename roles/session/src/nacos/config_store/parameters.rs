@@ -2,9 +2,9 @@
 //! versions of the API.
 
 use hyper::StatusCode;
-use rollcall_core::gateway::config_store::namespace_in;
 use rollcall_core::gateway::{Protocol, Refusal};
 use rollcall_core::meta::config_store::GrayClient;
+use rollcall_core::meta::namespaces;
 use rollcall_core::protocol::nacos::config_store::{ConfigName, ConfigPublish};
 use rollcall_core::protocol::nacos::request::ServicePage;
 use rollcall_io::http::HttpResponse;
@@ -115,7 +115,7 @@ pub(super) fn gray_client(request: &RoutedRequest<'_>) -> GrayClient {
 impl ConfigStoreHandler {
     /// The namespace that a request means, however it spells that.
     pub(super) fn namespace_of<'a>(&self, request: &RoutedRequest<'a>) -> &'a str {
-        namespace_in(&self.gateway.configs(), namespace(request))
+        namespaces::resolve(&self.gateway.configs(), namespace(request))
     }
 
     /// Refuses a request that lacks a required parameter, for which v2 and v3 have their own code.

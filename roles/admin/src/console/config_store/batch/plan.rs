@@ -9,7 +9,7 @@ use rollcall_core::meta::namespaces;
 use super::{BatchFields, EntryBatch};
 use crate::auth::config_store_rights::ConfigRights;
 use crate::config_checks::warnings;
-use crate::config_store::import::{self, ImportAction, ImportReport};
+use crate::config_store::import::{self, CheckedImport, ImportAction, ImportReport};
 use crate::console::PageContext;
 use crate::settings;
 
@@ -17,10 +17,7 @@ use crate::settings;
 pub(super) struct BatchPlan {
     /// Its namespaces are only those to create.
     pub(super) batch: EntryBatch,
-    /// One for each entry.
-    pub(super) actions: Vec<ImportAction>,
-    /// The store at the time of the comparison.
-    pub(super) store: ConfigStore,
+    pub(super) checked: CheckedImport,
     /// Why the batch cannot be stored.
     pub(super) obstacles: Vec<String>,
     pub(super) checksum: String,
@@ -33,15 +30,19 @@ impl BatchPlan {
         fields: &BatchFields,
     ) -> Result<Self, ApiError> {
         let PageContext { node, configs, .. } = *context;
-        settings::require_current(node).await?;
-        let report = import::check(node, configs, &batch.entries, fields.on_conflict)?;
-        let obstacles = obstacles(&batch, &report, fields);
+        let check = async |entries| {
+            settings::require_current(node).await?;
+            CheckedImport::new(node, configs, entries, fields.on_conflict)
+        };
+        let taken = check(batch.entries.clone()).await?.taken();
+        batch.warnings.extend(warnings::of(node, &taken, &|key| configs.may_read(key)).await);
+        // The warnings can take seconds. A change during them must end in a new preview, before any write.
+        let checked = check(batch.entries.clone()).await?;
+        batch.warnings.extend(checked.report.uncompared_note());
+        let obstacles = obstacles(&batch, &checked.report, fields);
         keep_new_namespaces(context, &mut batch)?;
-        let store = node.meta().configs().clone();
-        let checksum = checksum(&batch, &report.actions, &store, configs);
-        let taken = import::taken(&batch.entries, &report);
-        batch.warnings.extend(warnings::of(node, &taken).await);
-        Ok(Self { batch, actions: report.actions, store, obstacles, checksum })
+        let checksum = checksum(&batch, &checked.report.actions, &checked.store, configs);
+        Ok(Self { batch, checked, obstacles, checksum })
     }
 
     /// Checks that the batch can be stored, and that the user has seen this plan.

@@ -56,7 +56,7 @@ pub(super) async fn render(form: &BatchForm<'_>, plan: &BatchPlan) -> Markup {
 }
 
 fn with_action(plan: &BatchPlan, action: ImportAction) -> impl Iterator<Item = &Arc<ConfigEntry>> {
-    let planned = plan.batch.entries.iter().zip(&plan.actions);
+    let planned = plan.batch.entries.iter().zip(&plan.checked.report.actions);
     planned.filter(move |(_, it)| **it == action).map(|(entry, _)| entry)
 }
 
@@ -80,7 +80,7 @@ fn destinations(context: &PageContext<'_>, plan: &BatchPlan) -> Vec<String> {
     }
     let lines = counts.into_iter().map(|((id, group), count)| {
         let is_known = id == DEFAULT_NAMESPACE
-            || plan.store.has_namespace(id)
+            || plan.checked.store.has_namespace(id)
             || namespaces::is_created(&context.node.meta(), id)
             || plan.batch.namespaces.iter().any(|(it, _)| it == id);
         let remark = if is_known { "" } else { " (no namespace has this id yet)" };
@@ -108,7 +108,7 @@ fn table(context: &PageContext<'_>, plan: &BatchPlan) -> Markup {
                 td { span class=(class) { (label) } }
             } } }
         } }
-        (omission_notice(plan.actions.len()))
+        (omission_notice(plan.checked.report.actions.len()))
     }
 }
 
@@ -121,7 +121,7 @@ async fn differences(context: &PageContext<'_>, plan: &BatchPlan) -> Markup {
     let mut shown = Vec::new();
     for &entry in readable.take(limits::CONSOLE_PREVIEW_DIFFS_MAX) {
         let comparison =
-            compare(plan.store.get(entry.key()).cloned(), Some(Arc::clone(entry))).await;
+            compare(plan.checked.store.get(entry.key()).cloned(), Some(Arc::clone(entry))).await;
         shown.push(html! { details open[differing.len() == 1] { summary { (entry.key()) } (comparison.markup) } });
         if context.node.monotonic() >= until {
             break;

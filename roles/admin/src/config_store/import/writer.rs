@@ -1,0 +1,171 @@
+//! Writes the entries of an import, each with its own condition and its own result.
+//!
+//! The writes of a batch are queued together, so they share their commits.
+
+use std::sync::Arc;
+
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::limits;
+use rollcall_core::meta::MetaRefusal;
+use rollcall_core::meta::config_store::{
+    ConfigCommand, ConfigCondition, ConfigEntry, ConfigRefusal, ConfigWrite, KeptAttributes,
+    in_batches,
+};
+
+use super::ImportAction::{Abort, Create, Overwrite, Skip, Unchanged};
+use super::{CheckedImport, Consent, conflict, decide};
+use crate::config_store::ConfigEditor;
+use crate::node::split_refusal;
+use crate::settings;
+
+pub(super) struct ImportWriter<'a> {
+    editor: &'a ConfigEditor<'a>,
+    import: &'a mut CheckedImport,
+    consent: Consent,
+    edits_left: usize,
+    stored: usize,
+}
+
+/// An entry that is not written yet.
+struct PlannedWrite {
+    /// Its position in the import.
+    index: usize,
+    /// The entry that it was compared with.
+    seen: Option<Arc<ConfigEntry>>,
+}
+
+impl<'a> ImportWriter<'a> {
+    pub(super) fn new(
+        editor: &'a ConfigEditor<'a>,
+        import: &'a mut CheckedImport,
+        consent: Consent,
+    ) -> Self {
+        let edits_left = match consent {
+            Consent::Preview => limits::CONFIG_IMPORT_EDITS_MAX,
+            Consent::Policy => 0,
+        };
+        Self { editor, import, consent, edits_left, stored: 0 }
+    }
+
+    /// An error says how many entries were stored before it.
+    pub(super) async fn run(mut self) -> Result<(), ApiError> {
+        let CheckedImport { entries, report, store, .. } = &*self.import;
+        let is_written = |index: &usize| matches!(report.actions[*index], Create | Overwrite);
+        let planned = (0..entries.len())
+            .filter(is_written)
+            .map(|index| PlannedWrite { index, seen: store.find(entries[index].id()).cloned() });
+        let planned = Vec::from_iter(planned);
+        let batches = in_batches(planned.iter().map(|it| Arc::clone(&entries[it.index])));
+        let (total, mut planned) = (planned.len(), planned.into_iter());
+        for batch in batches {
+            let result = self.write_batch(planned.by_ref().take(batch.len()).collect()).await;
+            result.map_err(|mut error| {
+                if let ApiError::Conflict { why } | ApiError::Unavailable { why } = &mut error
+                    && self.stored > 0
+                {
+                    *why += &format!("; {} of {total} entries were stored", self.stored);
+                }
+                error
+            })?;
+        }
+        Ok(())
+    }
+
+    async fn write_batch(&mut self, mut planned: Vec<PlannedWrite>) -> Result<(), ApiError> {
+        for attempt in 1..=limits::CONFIG_IMPORT_ATTEMPTS_MAX {
+            let current = self.compare_again(planned)?;
+            planned = self.commit(current, attempt == limits::CONFIG_IMPORT_ATTEMPTS_MAX).await?;
+            if planned.is_empty() {
+                return Ok(());
+            }
+            settings::require_current(self.editor.node).await?;
+        }
+        match self.compare_again(planned)?.first() {
+            Some(write) => Err(changed(&self.import.entries[write.index])),
+            None => Ok(()),
+        }
+    }
+
+    /// Decides again about the entries that have changed, and returns those that are still to be written.
+    fn compare_again(&mut self, planned: Vec<PlannedWrite>) -> Result<Vec<PlannedWrite>, ApiError> {
+        let (store, rights) = (self.editor.node.meta().configs().clone(), self.editor.rights);
+        let mut remaining = Vec::new();
+        for PlannedWrite { index, seen } in planned {
+            let entry = &self.import.entries[index];
+            let current = store.find(entry.id());
+            let is_as_seen = match (current, &seen) {
+                (Some(current), Some(seen)) => current.has_same_value(seen),
+                (current, seen) => current.is_none() && seen.is_none(),
+            };
+            if is_as_seen {
+                remaining.push(PlannedWrite { index, seen });
+                continue;
+            }
+            let action = decide(rights, current, entry, self.import.on_conflict);
+            match action {
+                Unchanged | Skip => {}
+                _ if self.consent == Consent::Preview => return Err(changed(entry)),
+                Abort => return Err(ApiError::Conflict { why: conflict(rights, entry) }),
+                Create | Overwrite => {
+                    remaining.push(PlannedWrite { index, seen: current.cloned() })
+                }
+            }
+            self.import.report.actions[index] = action;
+        }
+        Ok(remaining)
+    }
+
+    /// Returns the writes whose condition has failed.
+    async fn commit(
+        &mut self,
+        planned: Vec<PlannedWrite>,
+        is_last_attempt: bool,
+    ) -> Result<Vec<PlannedWrite>, ApiError> {
+        let (node, rights) = (self.editor.node, self.editor.rights);
+        let queued = planned.iter().map(|it| node.write_config(self.write(it, is_last_attempt)));
+        let (queued, mut conflicts, mut result) = (Vec::from_iter(queued), Vec::new(), Ok(()));
+        for (write, pending) in planned.into_iter().zip(queued) {
+            let may_read = rights.may_read(self.import.entries[write.index].key());
+            match split_refusal(pending.await) {
+                Ok(Ok(outcome)) if may_read && outcome.applied.changed_configs() == 0 => {
+                    self.import.report.actions[write.index] = Unchanged;
+                }
+                Ok(Ok(_)) => self.stored += 1,
+                Ok(Err(MetaRefusal::Config(ConfigRefusal::Conflict))) => conflicts.push(write),
+                Ok(Err(refusal)) => {
+                    result = result.and(Err(ApiError::Conflict { why: refusal.to_string() }));
+                }
+                Err(error) => result = result.and(Err(error)),
+            }
+        }
+        result.map(|()| conflicts)
+    }
+
+    fn write(&mut self, planned: &PlannedWrite, is_last_attempt: bool) -> ConfigWrite {
+        let entry = Arc::clone(&self.import.entries[planned.index]);
+        let mut expected = ConfigCondition::still(planned.seen.as_deref());
+        let (mut kept, mut seen) = (KeptAttributes::default(), None);
+        match &planned.seen {
+            // The policy allows replacing any content, and a busy entry must not fail the import.
+            Some(_) if is_last_attempt && self.consent == Consent::Policy => {
+                expected = ConfigCondition::Any;
+            }
+            Some(current) => {
+                kept = KeptAttributes::same_in(current, &entry);
+                if !kept.keeps_all() && self.edits_left > 0 {
+                    self.edits_left -= 1;
+                    seen = Some(Arc::clone(current));
+                }
+            }
+            None => {}
+        }
+        let put = ConfigCommand::Put { entry, expected };
+        let write = ConfigWrite::new(put, self.editor.author.clone(), self.editor.node.wall_ms());
+        ConfigWrite { seen, ..write.keeping(kept) }
+    }
+}
+
+fn changed(entry: &ConfigEntry) -> ApiError {
+    let why = format!("config entry {entry} has changed meanwhile, so it was not written");
+    ApiError::Conflict { why }
+}
