@@ -22,6 +22,8 @@ use super::{Fallible, StatusError};
 const ADMIN_ROLE: &str = "ROLE_ADMIN";
 /// Nacos stores its LDAP users under this prefix, all with the same published password.
 const LDAP_PREFIX: &str = "LDAP_";
+const NO_ADMINISTRATOR: &str = "it is no administrator in Nacos, and has the name of the first user of Rollcall; after the \
+                                import, that key accepts neither the password nor the tokens from Nacos";
 
 #[derive(Default)]
 pub(super) struct UserCopier {
@@ -91,6 +93,10 @@ impl UserCopier {
                             "created" | "updated" => CopyOutcome::Copied,
                             "unchanged" => CopyOutcome::Unchanged,
                             // Without a mark, the user is imported once the other key is removed.
+                            _ if data.first_user.0 == Some(true) => {
+                                job.set_mark(User, name, None);
+                                return CopyOutcome::Failed(NO_ADMINISTRATOR.to_owned());
+                            }
                             _ => return CopyOutcome::conflict(),
                         };
                         if data.first_user.0 == Some(true) && &*data.outcome == "updated" {
@@ -105,13 +111,13 @@ impl UserCopier {
         }
         // Removing the last key would open the registry.
         let has_survivor = keys.keys().any(|&name| users.contains_key(name));
-        for (&name, key) in
-            keys.iter().filter(|(name, _)| has_survivor && !users.contains_key(**name))
-        {
-            if job.mark(User, name) == mark
-                && key.imported.0 == Some(true)
-                && key.changed_since_import.0 != Some(true)
-            {
+        for (&name, key) in keys.iter().filter(|(name, _)| !users.contains_key(**name)) {
+            if job.mark(User, name) != mark || key.imported.0 != Some(true) {
+                continue;
+            }
+            if key.shared_with_nacos.0 == Some(true) {
+                unshare_first_user(job, &path, name)?;
+            } else if has_survivor && key.changed_since_import.0 != Some(true) {
                 job.change(&format!("/api/access/remove?name={}", escaped(name)), &Value::Null)?;
                 job.set_mark(User, name, None);
                 job.tally.record(User, name, CopyOutcome::Deleted);
@@ -119,6 +125,16 @@ impl UserCopier {
         }
         Ok(())
     }
+}
+
+/// Ends the password and the tokens of a removed administrator, and keeps the first user.
+fn unshare_first_user(job: &ImportJob<'_>, path: &str, name: &str) -> Fallible {
+    job.change(path, &json!({"name": name, "removed": true}))?;
+    job.set_mark(User, name, None);
+    job.tally.forget(User, name);
+    let label = format!("{name} of Nacos (the first user of Rollcall keeps its own password)");
+    job.tally.record(User, &label, CopyOutcome::Deleted);
+    Ok(())
 }
 
 fn warn_about_first_user(name: &str) {

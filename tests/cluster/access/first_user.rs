@@ -52,9 +52,9 @@ fn an_administrator_of_nacos_is_imported_beside_a_first_user_with_its_name() {
     let users = [user("shop", PASSWORD), user("shop", passwords::PASSWORD)];
     assert_eq!(import(&node, "shop", "nothing"), "kept");
 
-    let outcomes = ["operate", "operate", "nothing"].map(|role| import(&node, "shop", role));
+    let outcomes = ["operate", "operate"].map(|role| import(&node, "shop", role));
 
-    assert_eq!(outcomes, ["updated", "unchanged", "kept"]);
+    assert_eq!(outcomes, ["updated", "unchanged"]);
     for key in &users {
         assert_only_the_user_has_access(&node, key);
     }
@@ -65,6 +65,37 @@ fn an_administrator_of_nacos_is_imported_beside_a_first_user_with_its_name() {
     assert!(passwords::accepts(&node, passwords::TOKENS[0]));
     run_access_ok(&node, &["rotate-key", "shop", "--overlap=0"]);
     assert_eq!(users.map(|it| it.log_in(&node)), [None, None]);
+}
+
+#[test]
+fn the_first_user_outlasts_an_administrator_that_nacos_demotes_or_removes() {
+    let options = Options::cores(1).with_nacos().set("access.first_user", "shop");
+    let node = Rollcall::with(options.set("access.first_password", PASSWORD));
+    let (own, imported) = (user("shop", PASSWORD), user("shop", passwords::PASSWORD));
+    with_file(passwords::SIGNING_KEY, |file| {
+        run_access_ok(&node, &["accept-nacos-tokens", "--until=1h", "--key-file", file])
+    });
+    let own_token = own.log_in(&node).expect("the first user");
+    let remove = || {
+        let body = r#"{"name":"shop","removed":true}"#;
+        http::post(node.addresses.meta, "/api/access/import", body).json()["data"]["outcome"].take()
+    };
+
+    for is_removed in [false, true] {
+        assert_eq!(import(&node, "shop", "operate"), "updated");
+        let token = imported.log_in(&node).expect("a shared key");
+        let accepted =
+            || [&*own_token, &*token, passwords::TOKENS[0]].map(|it| passwords::accepts(&node, it));
+        assert_eq!(accepted(), [true; 3]);
+
+        let outcome = if is_removed { remove() } else { import(&node, "shop", "nothing") };
+
+        assert_eq!(outcome, "unshared");
+        assert_eq!(accepted(), [true, false, false]);
+        assert_eq!(imported.log_in(&node), None);
+        assert_eq!(remove(), "kept");
+        assert_only_the_user_has_access(&node, &own);
+    }
 }
 
 #[test]

@@ -57,6 +57,30 @@ pub fn is_shared(key: &AccessKey) -> bool {
     key.previous.iter().any(KeySecret::is_endless)
 }
 
+/// Whether the stored `key` is the first user, with all its permissions and nothing from Nacos.
+pub fn is_unshared(settings: &MetaState, name: &str, key: &AccessKey) -> bool {
+    // The record has no name, so a rotated user is recognized by how it was created.
+    let is_first_user = is_unchanged(settings, name)
+        || settings.provided(&first_user_id()).is_some()
+            && is_password_id(key.generation())
+            && *key == with_all_permissions().with_secrets_of(key);
+    is_first_user && key.imported.is_none()
+}
+
+/// A shared key without the password and the tokens of the administrator of Nacos.
+pub fn without_administrator(shared: &AccessKey) -> Option<AccessKey> {
+    // The entries before the user's own secret were added while the key was shared.
+    let mut secrets = shared.previous.iter().skip_while(|it| !it.is_endless()).cloned();
+    let own = secrets.next()?;
+    let mut key = shared.clone();
+    key.aliases.retain(|&it| it != shared.born_ms);
+    key.born_ms = own.born_ms;
+    key.password_hash = own.password_hash;
+    key.previous = secrets.collect();
+    key.imported = None;
+    Some(key)
+}
+
 /// The key that accepts the passwords of both the first user and `imported`, if that is an
 /// administrator of Nacos with the same name. Clients need the one password, and the operator may have
 /// no credential but the other.
@@ -72,12 +96,7 @@ pub fn shared_with(
     if key.imported == Some(ImportState::Unchanged) {
         return is_shared(&key).then_some(AccessKey { password_hash, ..key });
     }
-    // The record has no name, so a rotated user is recognized by how it was created.
-    let is_first_user = is_unchanged(settings, name)
-        || settings.provided(&first_user_id()).is_some()
-            && is_password_id(key.generation())
-            && key == with_all_permissions().with_secrets_of(&key);
-    if !is_first_user || key.imported.is_some() {
+    if !is_unshared(settings, name, &key) {
         return None;
     }
     key.rotate(password_hash, now_ms, u64::MAX).ok()?;

@@ -10,7 +10,9 @@ use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::text::near_matches;
-use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, ImportState, Pattern, Permission};
+use rollcall_core::auth::{
+    ANONYMOUS, AccessKey, AdminRole, ImportState, Pattern, Permission, first_user,
+};
 use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::model::names::DataInfoId;
@@ -45,6 +47,9 @@ fn describe(name: &str, key: &AccessKey, now_ms: u64) -> Value {
         entry["imported"] = key.imported.is_some().into();
         entry["changedSinceImport"] = (key.imported == Some(ImportState::Changed)).into();
         entry["overlapUntilMs"] = key.overlap_until_ms(now_ms).into();
+    }
+    if first_user::is_shared(key) {
+        entry["sharedWithNacos"] = true.into();
     }
     entry
 }

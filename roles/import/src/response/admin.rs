@@ -21,6 +21,7 @@ pub(crate) struct KeyRow {
     pub(crate) access_key: LenientText,
     pub(crate) imported: Lenient<bool>,
     pub(crate) changed_since_import: Lenient<bool>,
+    pub(crate) shared_with_nacos: Lenient<bool>,
 }
 
 /// The result of `/api/access/add`.
@@ -35,7 +36,7 @@ pub(crate) struct AddedKeySecret {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ImportedKey {
     pub(crate) outcome: LenientText,
-    /// Whether the user shares its key with the first user.
+    /// Whether the key is that of the first user.
     pub(crate) first_user: Lenient<bool>,
 }
 

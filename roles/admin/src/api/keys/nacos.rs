@@ -32,6 +32,8 @@ struct ImportedUser {
     read_config: Vec<Pattern>,
     write_config: Vec<Pattern>,
     may: AdminRole,
+    /// Nacos has removed the user.
+    removed: bool,
 }
 
 /// `POST /api/access/import?anyway=&dryRun=`: creates or updates the key of a Nacos user. As in
@@ -42,6 +44,11 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
         why: "must have name and passwordHash, and may have the role may and the lists publish, subscribe, readConfig and writeConfig".to_owned(),
     })?;
     let name = input::user_name(&user.name)?;
+    let is_dry_run = call.params.boolean("dryRun")?.unwrap_or_default();
+    if user.removed {
+        settings::require_current(node).await?;
+        return leave_to_first_user(node, call, name, is_dry_run).await;
+    }
     let hash = PasswordHash::parse(&user.password_hash).ok_or_else(|| {
         let (lowest, highest) = limits::PASSWORD_COSTS.into_inner();
         input::invalid(
@@ -49,7 +56,6 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
             format!("must be a bcrypt hash with a cost from {lowest} to {highest}"),
         )
     })?;
-    let is_dry_run = call.params.boolean("dryRun")?.unwrap_or_default();
     settings::require_current(node).await?;
     let existing = AccessKey::find(&node.meta(), name);
     let mut key = AccessKey::new(user.publish, user.subscribe, user.may, node.wall_ms())
@@ -62,9 +68,14 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     let shared = first_user::shared_with(&node.meta(), name, &key, node.wall_ms());
     let is_shared = shared.is_some();
     let key = shared.unwrap_or(key);
-    let is_replaceable = |it: &AccessKey| {
-        is_shared || it.imported == Some(ImportState::Unchanged) && !first_user::is_shared(it)
+    let is_first_user = |it: &AccessKey| {
+        first_user::is_unshared(&node.meta(), name, it)
+            || it.imported == Some(ImportState::Unchanged) && first_user::is_shared(it)
     };
+    if user.may < AdminRole::Operate && existing.as_ref().is_some_and(is_first_user) {
+        return leave_to_first_user(node, call, name, is_dry_run).await;
+    }
+    let is_replaceable = |it: &AccessKey| is_shared || it.imported == Some(ImportState::Unchanged);
     let (outcome, is_change) = match existing {
         None => ("created", true),
         Some(it) if it == key => ("unchanged", false),
@@ -79,6 +90,24 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     if is_shared {
         data["firstUser"] = true.into();
     }
+    let response = openness::apply(node, &call.access, commands, Some(data)).await?;
+    Ok(with_detail(response, format!("name={name:?} outcome={outcome}")))
+}
+
+/// Takes from the first user's key what an import has added, because Nacos has no administrator with its name.
+async fn leave_to_first_user(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    name: &str,
+    is_dry_run: bool,
+) -> Result<HttpResponse, ApiError> {
+    let existing = AccessKey::find(&node.meta(), name);
+    let own = existing.as_ref().and_then(first_user::without_administrator);
+    let is_first_user = own.is_some()
+        || existing.is_some_and(|it| first_user::is_unshared(&node.meta(), name, &it));
+    let outcome = if own.is_some() { "unshared" } else { "kept" };
+    let commands = Vec::from_iter(own.filter(|_| !is_dry_run).map(|it| put(node, name, &it)));
+    let data = json!({"accessKey": name, "outcome": outcome, "firstUser": is_first_user});
     let response = openness::apply(node, &call.access, commands, Some(data)).await?;
     Ok(with_detail(response, format!("name={name:?} outcome={outcome}")))
 }
