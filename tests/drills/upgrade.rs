@@ -1,4 +1,4 @@
-//! A rolling upgrade from 0.6.0 and a rollback to it, under real SDKs and clients that check versions.
+//! A rolling upgrade from 0.7.0 and a rollback to it, under real SDKs and clients that check versions.
 
 mod versions;
 
@@ -13,11 +13,11 @@ use versions::VersionCheck;
 #[test]
 fn a_rolling_upgrade_and_a_rollback_break_no_application_and_lower_no_version() {
     fleet::run_from(
-        previous_release::binary_0_6(),
+        previous_release::binary_0_7(),
         &[],
         &[
             ("upgrade", |fleet| roll(fleet, program::binary())),
-            ("rollback", |fleet| roll(fleet, previous_release::binary_0_6())),
+            ("rollback", |fleet| roll(fleet, previous_release::binary_0_7())),
         ],
     );
 }

@@ -25,6 +25,14 @@ pub fn binary_0_6() -> &'static Path {
     })
 }
 
+/// The same for 0.7.0, with `ROLLCALL_0_7_BINARY`.
+pub fn binary_0_7() -> &'static Path {
+    static BINARY: OnceLock<PathBuf> = OnceLock::new();
+    BINARY.get_or_init(|| {
+        find_or_build("ROLLCALL_0_7_BINARY", "39c620bedf4079f06d3de834953ad9bc8b484b01")
+    })
+}
+
 fn find_or_build(variable: &str, commit: &str) -> PathBuf {
     if let Some(binary) = std::env::var_os(variable) {
         return binary.into();
