@@ -62,7 +62,10 @@ fn only_a_dump_without_its_end_is_reported_as_incomplete() {
 fn an_export_without_metadata_is_not_sent_to_the_default_group() {
     let node = start();
     let operator = Operator::of(&node).with(TOKEN);
-    let usual = zipped(&[("SHOP_GROUP/a.yml", b"a: 1"), ("shop/query.sql", b"SELECT 1")]);
+    let usual = zipped(&[
+        ("SHOP_GROUP/a.yml", b"a: 1"),
+        ("shop/query.sql", b"SELECT * FROM sys_config_info"),
+    ]);
     let unusual = zipped(&[("shop/a.yml", b"a: 1")]);
     let directory = tempfile::tempdir().expect("a temporary directory");
     for name in ["x/PAY_GROUP", "y/pay", "nacos_config_export_1/pay"] {

@@ -127,8 +127,12 @@ fn the_forms_of_the_console_pass_nginx_and_those_of_other_pages_do_not() {
         let forms = [("namespaces", namespace), ("clients/off", "ips=10.0.0.7"), ("sign-out", "")];
 
         assert_eq!(submit(&nginx, "http://other.example", "a=b", "sign-in", SIGN_IN).status, 403);
+        let prepared = submit(&nginx, "http://ops.example:1", "a=b", "namespaces", "id=prepared");
+        assert!(prepared.status != 303 && !prepared.body.contains("prepared"), "{prepared:?}");
         for (path, form) in forms {
-            for other in ["http://other.example", "http://ops.example:1", "null"] {
+            for other in
+                ["http://other.example", "http://ops.example:1", "http://ops.example", "null"]
+            {
                 let reply = submit(&nginx, other, cookie, path, form);
                 let is_refused = reply.status == 403 && reply.body.contains("cross-origin form");
                 assert!(is_refused, "{directives} {other} {path}: {reply:?}");

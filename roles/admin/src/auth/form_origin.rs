@@ -35,10 +35,9 @@ impl<'a> FormOrigin<'a> {
         let origin = text(ORIGIN.as_str()).ok_or(CROSS_ORIGIN)?;
         let (scheme, page) = origin.split_once("://").ok_or(CROSS_ORIGIN)?;
         let host = text(HOST.as_str()).or(head.uri.authority().map(Authority::as_str));
-        if host == Some(page) {
-            return Ok(Self::Own);
-        }
         match text("sec-fetch-site") {
+            Some("same-site" | "cross-site") => return Err(CROSS_ORIGIN),
+            _ if host == Some(page) => return Ok(Self::Own),
             Some("same-origin") if access.is_own_host_name(page) => return Ok(Self::Own),
             Some(_) => return Err(CROSS_ORIGIN),
             None => (),
@@ -120,6 +119,11 @@ mod tests {
 
         head.version = Version::HTTP_10;
         assert_eq!(judge(&head), Some(FormOrigin::Proxy(PAGE)));
+    }
+
+    #[test]
+    fn a_page_on_the_default_port_is_refused_although_a_proxy_has_dropped_its_own_port() {
+        assert_eq!(judge(&form("ops.example", "https://ops.example", Some("same-site"))), None);
     }
 
     #[test]

@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use hyper::HeaderMap;
-use hyper::header::{AUTHORIZATION, COOKIE, HeaderValue};
+use hyper::header::{AUTHORIZATION, COOKIE, HeaderValue, ORIGIN};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use rollcall_base::config::MaskedString;
 use rollcall_base::http::access::{AccessPolicy, bearer};
@@ -172,16 +172,23 @@ fn tickets(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 /// Checks that the request is a read, or a form from a page of the console. A form from another port of this
 /// host is same-site and carries the cookie. Behind a proxy, only the origin of the sign-in tells the two apart.
 pub(crate) fn check_form(head: &RequestHead, access: &AccessPolicy) -> Result<(), ApiError> {
-    let FormOrigin::Proxy(origin) = FormOrigin::of(head, access)? else {
+    let is_own = FormOrigin::of(head, access)? == FormOrigin::Own;
+    let origin = head.headers.get(ORIGIN).and_then(|it| it.to_str().ok());
+    let Some(suffix) = origin.filter(|_| !head.method.is_safe()).map(origin_suffix) else {
         return Ok(());
     };
-    // Such a page can add cookies, but cannot read or change the ticket.
-    let suffix = origin_suffix(origin);
-    if tickets(&head.headers).all(|ticket| ticket.ends_with(&suffix)) {
+    // Such a page can add cookies, but cannot read or change the ticket. If the proxy drops its port from `Host`,
+    // a page on the default port looks like the console's own.
+    let is_from_here = |ticket: &str| match ticket.split('.').nth(3) {
+        Some(_) => ticket.ends_with(&suffix),
+        None => is_own,
+    };
+    let has_ticket = tickets(&head.headers).next().is_some();
+    if (is_own || has_ticket) && tickets(&head.headers).all(is_from_here) {
         Ok(())
     } else {
         Err(ApiError::Forbidden {
-            why: "cross-origin form rejected: you signed in at another port of this host; open /console/sign-in here and sign in again",
+            why: "cross-origin form rejected: you have not signed in at this port of this host; open /console/sign-in here and sign in",
         })
     }
 }

@@ -319,7 +319,7 @@ impl ExportReader<'_, '_> {
         {
             match &content {
                 Err(why) => return Err(format!("{why}; {DUMP_ADVICE}")),
-                Ok(text) if text.contains("config_info") || text.contains("CONFIG_INFO") => {
+                Ok(text) if is_nacos_dump(text) => {
                     return Err(format!("it is SQL for the database of Nacos; {DUMP_ADVICE}"));
                 }
                 Ok(_) => {}
@@ -376,6 +376,15 @@ impl ExportReader<'_, '_> {
         }
         Ok(bytes)
     }
+}
+
+/// Whether SQL text creates or fills the table of config entries. An entry may have any other SQL as its content.
+fn is_nacos_dump(text: &str) -> bool {
+    let has_word = |word: &str| {
+        let mut words = text.split(|it: char| !it.is_alphanumeric() && it != '_');
+        words.any(|it| it.eq_ignore_ascii_case(word))
+    };
+    has_word("config_info") && ["insert", "replace", "create"].into_iter().any(has_word)
 }
 
 #[cfg(test)]

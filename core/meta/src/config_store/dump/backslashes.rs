@@ -72,7 +72,7 @@ impl BackslashCheck {
     }
 
     /// Whether the content may have lost a backslash. It is an error if the MD5 proves that.
-    pub(super) fn is_doubtful(self) -> Result<bool, String> {
+    pub(super) fn may_have_lost_one(self) -> Result<bool, String> {
         let Some((content, plain)) = self.content else {
             return Ok(false);
         };

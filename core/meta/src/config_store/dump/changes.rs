@@ -135,7 +135,7 @@ impl TableChange<'_, '_> {
     }
 
     fn check_backslashes(&mut self, check: BackslashCheck, line: usize) -> Result<(), String> {
-        if check.is_doubtful()? {
+        if check.may_have_lost_one()? {
             self.lost_backslash_line.get_or_insert(line);
         }
         Ok(())
