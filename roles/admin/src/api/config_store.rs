@@ -252,7 +252,8 @@ async fn warnings_of(
 /// `POST /api/config/delete?namespace=&group=&dataId=&ifMd5=`. As for `set`, the body may have the condition.
 pub(crate) async fn delete(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["ifMd5", "via"])?;
-    let key = config_store::key_in(node, &call.params)?;
+    // A repeated request for the last entry of an alias must not reach the default namespace.
+    let key = config_store::versions::key_in(node, &call.params).await?;
     // Any other body is ignored.
     let in_body = match str::from_utf8(&call.request.body) {
         Ok(text) if text.contains("ifMd5") => body::<DeleteRequest>(call)?.if_md5,
@@ -304,14 +305,18 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
 }
 
 /// Replaces the aliases of the default namespace, and returns them. An entry from a backup, which
-/// has its times, or from Nacos keeps its namespace, because its source may have both entries.
+/// has its times, or from Nacos keeps its namespace, because its source may have both entries. That hides the
+/// default namespace from all clients that use the alias, so it needs the permission to write every entry.
 fn resolve_namespaces(
     node: &dyn AdminNode,
     call: &ApiCall,
     records: &mut [ConfigRecord],
 ) -> Vec<String> {
     let (settings, mut aliases) = (node.meta(), BTreeSet::new());
-    for record in records.iter_mut().filter(|it| it.created_ms.is_none() && !is_from_nacos(call)) {
+    let may_keep = call.configs.may_write_all();
+    let is_kept =
+        |record: &ConfigRecord| may_keep && (record.created_ms.is_some() || is_from_nacos(call));
+    for record in records.iter_mut().filter(|it| !is_kept(it)) {
         let id = &record.namespace;
         if is_alias(id) && resolve(settings.configs(), id) == DEFAULT_NAMESPACE {
             aliases.insert(std::mem::replace(&mut record.namespace, DEFAULT_NAMESPACE.to_owned()));

@@ -77,6 +77,11 @@ impl ConfigRights {
         self.read.iter().any(|it| it.covers_names([EVERYTHING; 3]))
     }
 
+    /// The same for writing.
+    pub(crate) fn may_write_all(&self) -> bool {
+        self.write.iter().any(|it| it.covers_names([EVERYTHING; 3]))
+    }
+
     pub(crate) fn check_read(&self, key: &ConfigKey) -> Result<(), ApiError> {
         self.may_read(key).then_some(()).ok_or(READ_DENIED)
     }

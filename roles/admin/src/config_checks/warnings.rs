@@ -128,7 +128,8 @@ mod tests {
     fn the_entries_of_a_request_share_the_time_for_syntax_checks() {
         let key = ConfigKey::new("", "G", "a.json").expect("a key");
         let entry = ConfigEntry::new(key, "{".into(), ConfigAttributes::default(), 0);
-        let entries = vec![Arc::new(entry.expect("an entry")); 3];
+        let entry = Arc::new(entry.expect("an entry"));
+        let entries = vec![entry; 3];
 
         assert_eq!(of_syntax(&entries, Duration::MAX).len(), 3);
         let hurried = of_syntax(&entries, Duration::ZERO);

@@ -18,7 +18,7 @@ use rollcall_core::gateway::config_store::{self, ChosenVersion, ConfigOutcome, C
 use rollcall_core::gateway::{Caller, ConfigGrant, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::{
-    ConfigCommand, ConfigEntry, ConfigKey, ConfigStore, GrayClient, KeptAttributes,
+    ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigStore, GrayClient, KeptAttributes,
 };
 use rollcall_core::protocol::nacos::config_store::{ConfigName, ConfigPublish};
 use rollcall_core::protocol::nacos::request::ServicePage;
@@ -205,6 +205,13 @@ impl Gateway {
     ) -> Result<ConfigOutcome, Refusal> {
         let grant = self.config_grant(caller);
         let key = self.authorize_config(&grant, Permission::WriteConfig, &publish.name)?;
+        // The outcome of such a condition shows whether the caller has guessed the content.
+        if matches!(
+            ConfigCondition::from_cas_md5(&publish.cas_md5),
+            ConfigCondition::Md5OrAbsent(_)
+        ) {
+            self.guard.borrow().check_config(&grant, Permission::ReadConfig, &key)?;
+        }
         if checks_names
             && let Err(error) = key.check_strict()
             && self.configs.current().get(&key).is_none()

@@ -88,8 +88,38 @@ fn the_entries_of_an_earlier_namespace_with_such_a_name_stay_reachable() {
 
     assert_eq!([run("get a"), read_as_client(&node, "Public", "a")], ["own", "own"]);
     assert_eq!(admin.names("--namespace public"), ["G/a"]);
-    for line in ["delete b", "delete a", "rollback a"] {
+    for line in ["delete b", "delete a"] {
         run(line);
     }
+    admin.run("config delete a --group G --namespace Public", b"");
+    run("rollback a");
     assert_eq!(["Public", "public"].map(|it| read_as_client(&node, it, "a")), ["own", "default"]);
+}
+
+#[test]
+fn a_key_for_a_few_entries_neither_splits_off_an_alias_nor_confirms_a_guess() {
+    let node = start_with_nacos();
+    let admin = Operator::of(&node).with(TOKEN);
+    admin.succeeds("config set orders secret --group G", b"");
+    let md5 = admin.json("config get orders --group G --json")["md5"].take();
+    let key = add_key(admin, "narrow", "--write-config orders*");
+    let entry = r#"{"namespace":"null","group":"G","dataId":"orders.x","createdMs":1,"modifiedMs":1,"content":"1"}"#;
+
+    let imported =
+        admin.with(&key).posts("/api/configs/import", &format!(r#"{{"configs":[{entry}]}}"#));
+
+    assert_eq!(imported.status, 200, "{imported:?}");
+    assert_eq!(admin.names("--namespace null"), ["G/orders", "G/orders.x"]);
+    let right = md5.as_str().expect("an MD5");
+    for (guess, status) in [(right, 403), (&"0".repeat(right.len()), 403), ("", 200)] {
+        let path =
+            format!("{}?group=G&dataId=orders&content=secret&casMd5={guess}", config_store::V1);
+        let reply = http::request_with(
+            node.nacos(),
+            "POST",
+            &path,
+            &format!("Authorization: Bearer {key}\r\n"),
+        );
+        assert_eq!(reply.status, status, "{reply:?}");
+    }
 }
