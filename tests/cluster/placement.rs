@@ -112,6 +112,12 @@ fn provide(client: &mut RawClient, id: &str) -> bool {
     !is_refused(client, &Registration::new("shop", id).publish(Some(&text)))
 }
 
+/// Registers an application that takes over two fifths of the budget, half of that for its subscriptions.
+fn subscribe_and_provide(client: &mut RawClient) -> bool {
+    client.subscribe_all(&Vec::from_iter((0..90).map(|number| format!("needed-{number}"))));
+    (0..22).all(|number| provide(client, &format!("moving-{number}")))
+}
+
 #[test]
 fn a_loss_that_would_not_fit_is_announced_and_returning_providers_go_before_new_ones() {
     const MISSING: &str = "rollcall_cluster_failover_missing_bytes";
@@ -127,9 +133,9 @@ fn a_loss_that_would_not_fit_is_announced_and_returning_providers_go_before_new_
     let (mut staying, mut moving, mut extra) =
         (nodes[1].client(), nodes[2].client(), nodes[2].client());
     assert!(ids("staying", 40).all(|id| provide(&mut staying, &id)));
-    assert!(ids("moving", 45).all(|id| provide(&mut moving, &id)));
+    assert!(subscribe_and_provide(&mut moving));
 
-    assert!(ids("extra", 25).all(|id| provide(&mut extra, &id)));
+    assert!(ids("extra", 35).all(|id| provide(&mut extra, &id)));
     for node in &nodes {
         eventually("the metric shows the lack of memory", || node.metric(MISSING) > 0);
         let status = status(node);
@@ -141,13 +147,12 @@ fn a_loss_that_would_not_fit_is_announced_and_returning_providers_go_before_new_
 
     nodes[2].kill_now();
     eventually("the node is removed", || status(&nodes[1]).text.contains("is down"));
+    // The first estimate of the returning clients lasts this long.
+    std::thread::sleep(std::time::Duration::from_secs(4));
     let (mut new, mut moved) = (nodes[1].client(), nodes[1].client());
     let admitted = ids("new", 60).filter(|id| provide(&mut new, id)).count();
 
-    assert!(
-        ids("moving", 45).all(|id| provide(&mut moved, &id)),
-        "{admitted} new ones took the room"
-    );
+    assert!(subscribe_and_provide(&mut moved), "{admitted} new ones took the room");
     staying.close();
     eventually("new providers are accepted again", || provide(&mut nodes[1].client(), "later"));
 }

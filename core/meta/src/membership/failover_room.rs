@@ -92,8 +92,12 @@ impl FailoverRoom {
 pub(super) struct FailoverReserve {
     pub(super) clients: ClientMemory,
     pub(super) returning_bytes: BTreeMap<CoreId, u64>,
-    /// What the clients of each failed node last used, and until when that stands in for the owners' count.
-    estimates: BTreeMap<NodeId, (u64, SteadyTime)>,
+    /// What the clients of each failed node last used, for as long as providers may return.
+    lost_bytes: BTreeMap<NodeId, u64>,
+    /// When the owners have counted the publishers of those nodes at the latest.
+    counted_at: SteadyTime,
+    /// Their highest count since the first of those failures.
+    counted_bytes_max: u64,
     reserved_bytes: u64,
 }
 
@@ -108,20 +112,38 @@ impl FailoverReserve {
     /// A node has exited, or is removed as failed.
     pub(super) fn on_failed(&mut self, time: SteadyTime, node: NodeId, room: &FailoverRoom) {
         if let Some((_, clients)) = room.sessions.iter().find(|(session, _)| *session == node) {
-            let until = time + limits::RETURNING_COUNT_DELAY_MAX;
-            self.estimates.insert(node, (clients.used_bytes, until));
+            self.lost_bytes.insert(node, clients.used_bytes);
+            self.counted_at = time + limits::RETURNING_COUNT_DELAY_MAX;
         }
     }
 
+    /// The memory of the clients that have yet to return. Their subscriptions take room too, which no
+    /// owner counts, so they are assumed to return in step with the publishers.
+    fn expected_bytes(&mut self, time: SteadyTime, counted_bytes: u64) -> u64 {
+        let lost_bytes = self.lost_bytes.values().copied().fold(0, u64::saturating_add);
+        self.counted_bytes_max = self.counted_bytes_max.max(counted_bytes);
+        if time < self.counted_at {
+            return lost_bytes.max(counted_bytes);
+        }
+        if counted_bytes == 0 {
+            self.lost_bytes.clear();
+            self.counted_bytes_max = 0;
+            return 0;
+        }
+        let missing_share = counted_bytes as f64 / self.counted_bytes_max as f64;
+        counted_bytes.max((lost_bytes as f64 * missing_share) as u64)
+    }
+
+    fn is_being_removed(&self, time: SteadyTime, node: NodeId) -> bool {
+        time < self.counted_at && self.lost_bytes.contains_key(&node)
+    }
+
     pub(super) fn advance(&mut self, turn: &mut Turn<'_>, room: &FailoverRoom) {
-        self.estimates.retain(|_, (_, until)| turn.time < *until);
-        let estimated =
-            self.estimates.values().map(|(bytes, _)| *bytes).fold(0, u64::saturating_add);
-        let total = room.returning_bytes.max(estimated);
+        let total = self.expected_bytes(turn.time, room.returning_bytes);
         let mut reserved_bytes = 0;
         if total > 0 && turn.me.roles.session {
             let sessions = turn.state().nodes().filter(|it| it.roles.session);
-            let survivors = sessions.filter(|it| !self.estimates.contains_key(&it.id)).count();
+            let survivors = sessions.filter(|it| !self.is_being_removed(turn.time, it.id)).count();
             let part = total / survivors.max(1) as u64;
             // The margin covers an uneven spread, and the new providers that owners admit before they learn that this node is full.
             reserved_bytes = part.saturating_add(part / 4);

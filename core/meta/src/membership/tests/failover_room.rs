@@ -22,7 +22,7 @@ fn every_node_warns_while_a_loss_would_not_fit() {
 }
 
 #[test]
-fn survivors_reserve_an_estimate_at_once_and_then_what_the_owners_count() {
+fn survivors_reserve_what_the_lost_clients_used_until_their_publishers_return() {
     let mut cluster = TestCluster::of_three();
     (0..3).for_each(|node| report(&mut cluster, node, 60, 0));
     cluster.run(1_500);
@@ -34,7 +34,7 @@ fn survivors_reserve_an_estimate_at_once_and_then_what_the_owners_count() {
     cluster.run(300);
     assert_eq!(reserved(&cluster), [37, 37]);
 
-    for (returning_bytes, part) in [([11, 5], 10), ([0, 0], 0)] {
+    for (returning_bytes, part) in [([15, 5], 37), ([5, 5], 18), ([0, 0], 0)] {
         (0..2).for_each(|node| report(&mut cluster, node, 80, returning_bytes[node]));
         cluster.run(4_000);
         assert_eq!(reserved(&cluster), [part, part]);
