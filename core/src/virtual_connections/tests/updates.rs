@@ -36,6 +36,19 @@ fn the_last_confirmed_update_is_listed_whichever_connection_made_it() {
 }
 
 #[test]
+fn a_write_with_the_values_of_the_newer_connection_reaches_the_owner_too() {
+    let mut node = Node::new();
+    let (older, _newer) = (node.provider("x"), node.provider("x"));
+    let written_ms = node.engine.now().wall_ms.cast_signed();
+
+    set_weight(&mut node, older, 1.0);
+
+    assert_eq!(node.run(WAIT_MS), ["set Done"]);
+    let datum = node.engine.data().datum(grant(Permission::Publish, "a").service()).unwrap();
+    assert_eq!(datum.publishers().iter().next().unwrap().precedence.timestamp, written_ms);
+}
+
+#[test]
 fn a_batch_on_the_older_connection_is_listed() {
     let mut node = Node::new();
     let (older, _newer) = (node.provider("x"), node.provider("x"));

@@ -12,7 +12,8 @@ use super::pending::RegistrationAction;
 use super::unconfirmed::ChangeKind;
 
 impl SessionRegistrations {
-    /// Whether an unsent change has newer values than the active claim, and an open connection.
+    /// Whether an unsent change is newer than the active claim, and has an open connection. Equal values count too,
+    /// because the owner may list those of another node.
     #[cold]
     pub(super) fn is_newer_update(&mut self, token: Token) -> bool {
         let change = self.changes.find(token);
@@ -28,14 +29,14 @@ impl SessionRegistrations {
             return false;
         };
         let (connection, active) = (update.holder.connect_id, &claims.publisher);
-        // The node changes the health of a lease, and not its client.
-        let is_change_of_health = previous.iter().chain([update]).any(|it| is_overdue_lease(it));
+        // The node itself changes the health of a lease, and publishes it again when it moves.
+        let is_from_node = previous.iter().chain([update]).any(|it| is_overdue_lease(it))
+            || !connection.is_grpc() && update.looks_the_same_as(active);
         connection.is_gateway()
             && !self.graces.contains(connection)
-            && !is_change_of_health
+            && !is_from_node
             && update.precedence.version == active.precedence.version
             && update.precedence.timestamp >= active.precedence.timestamp
-            && !update.looks_the_same_as(active)
     }
 
     /// Makes the claim of such a change active, and sends it. Returns false for any other change.
