@@ -486,6 +486,9 @@ pub struct DatumRow {
     pub version: i64,
     /// The number of publishers.
     pub publishers: u64,
+    /// While pushes are stopped, whether consumers may get publishers from the time of the stop. It is not sent to other nodes.
+    #[serde(skip)]
+    pub is_listed_at_stop: Option<bool>,
 }
 
 /// A datum that changed recently.

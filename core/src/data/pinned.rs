@@ -12,6 +12,7 @@ use crate::model::version::DatumVersion;
 use crate::query::names::{ByName, NamePage, NameQuery, ServiceContent};
 
 use super::Data;
+use super::datum::Datum;
 
 /// The lists of the slots that the shard had in full. They share their publishers with the datums.
 #[derive(Debug, Default)]
@@ -30,21 +31,33 @@ enum Coverage {
 }
 
 impl PinnedDatums {
-    /// The list of a service, if the shard had its slot.
-    pub(super) fn get(&self, service: &DataInfoId) -> Option<VisibleList> {
-        let is_covered = match &self.covered {
+    fn covers(&self, service: &DataInfoId) -> bool {
+        match &self.covered {
             Coverage::Nothing => false,
             Coverage::AllExcept(count, slots) => {
                 !slots.contains(&count.slot_of(service.ring_hash()))
             }
             Coverage::All => true,
-        };
+        }
+    }
+
+    /// Whether a service had publishers at the stop. If the shard has got its slot later, any service
+    /// with a version may have had some.
+    pub(super) fn may_have_listed(&self, service: &DataInfoId, datum: &Datum) -> bool {
+        if !self.covers(service) {
+            return datum.version() > DatumVersion::UNKNOWN;
+        }
+        self.lists.get(&ByName(service.clone())).is_some_and(|it| !it.publishers.is_empty())
+    }
+
+    /// The list of a service, if the shard had its slot.
+    pub(super) fn get(&self, service: &DataInfoId) -> Option<VisibleList> {
         let unknown = || VisibleList {
             data_info_id: service.clone(),
             version: DatumVersion::UNKNOWN,
             publishers: Vec::new(),
         };
-        is_covered
+        self.covers(service)
             .then(|| self.lists.get(&ByName(service.clone())).cloned().unwrap_or_else(unknown))
     }
 }
@@ -90,13 +103,18 @@ impl Data {
         };
         let slots = query.slots.as_ref().zip(self.state.datums.slot_count());
         let lists = pinned.lists.range(query.first()..).take_while(|(it, _)| query.covers(&it.0));
-        let emptied = lists.filter(|(ByName(id), list)| {
-            !list.publishers.is_empty()
-                && self.datum(id).is_none_or(|it| it.publishers().is_empty())
-                && slots.is_none_or(|(slots, count)| slots.contains(count.slot_of(id.ring_hash())))
+        let listed =
+            lists.filter(|(_, list)| !list.publishers.is_empty()).map(|(name, _)| name.clone());
+        let unpinned = self.state.datums.iter().filter(|(id, datum)| {
+            datum.publishers().is_empty() && query.covers(id) && pinned.may_have_listed(id, datum)
         });
+        let names = listed.chain(unpinned.map(|(id, _)| ByName(id.clone())));
+        let emptied = BTreeSet::from_iter(names.filter(|ByName(id)| {
+            self.datum(id).is_none_or(|it| it.publishers().is_empty())
+                && slots.is_none_or(|(slots, count)| slots.contains(count.slot_of(id.ring_hash())))
+        }));
         let mut added = NamePage::default();
-        for (name, _) in emptied {
+        for name in &emptied {
             added.count += usize::from(!query.uncounted.contains(&name.0));
             if added.end.is_none() && query.after.as_ref().is_none_or(|after| after < name) {
                 added.names.push(name.clone());

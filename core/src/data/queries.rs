@@ -17,6 +17,7 @@ use crate::stats::Stats;
 
 use super::Data;
 use super::datum::Datum;
+use super::state::ShardState;
 use super::store::DatumStore;
 
 impl Data {
@@ -40,9 +41,11 @@ impl Data {
                 let datum = datums.get(data_info_id);
                 QueryResult::Datum(datum.map(|datum| datum_row(data_info_id, datum)))
             }
-            Query::Datums { after } => QueryResult::Datums(datum_rows(datums, after, |_| true)),
+            Query::Datums { after } => {
+                QueryResult::Datums(datum_rows(&self.state, after, |_| true))
+            }
             Query::Services { after } => {
-                QueryResult::Datums(datum_rows(datums, after, |it| it.is_service))
+                QueryResult::Datums(datum_rows(&self.state, after, |it| it.is_service))
             }
             Query::StoredPublishers { selection, after } => {
                 QueryResult::Publishers(match selection {
@@ -159,19 +162,20 @@ impl Data {
 }
 
 fn datum_rows(
-    datums: &DatumStore,
+    state: &ShardState,
     after: &PageCursor,
     is_selected: fn(&Datum) -> bool,
 ) -> ResultPage<DatumRow> {
     let (start, _) = after.position();
     let mut page = PageBuilder::default();
-    for (index, entry) in datums.entries_from(start) {
+    for (index, entry) in state.datums.entries_from(start) {
         if page.is_full() {
             return page.finish(Some(PageCursor::at(index)));
         }
         page.count_scanned();
         if let Some((id, datum)) = entry.filter(|(_, it)| is_selected(it)) {
-            page.add(datum_row(id, datum));
+            let is_listed_at_stop = state.pinned.as_ref().map(|it| it.may_have_listed(id, datum));
+            page.add(DatumRow { is_listed_at_stop, ..datum_row(id, datum) });
         }
     }
     page.finish(None)
@@ -229,6 +233,7 @@ fn datum_row(data_info_id: &DataInfoId, datum: &Datum) -> DatumRow {
         data_info_id: data_info_id.clone(),
         version: datum.version().wire(),
         publishers: datum.publishers().len() as u64,
+        is_listed_at_stop: None,
     }
 }
 

@@ -83,18 +83,16 @@ pub(crate) async fn resolve_local(
     keys.reload(&node.meta());
     let guard = Guard::new(keys);
     let mut matcher = NameMatcher::new(sought);
-    // DNS clients then get the providers that a service had at the stop.
-    let is_push_stopped = node.meta().is_push_stopped();
     for_each_service(node, |id, has_publishers| {
         if guard.allows(None, Permission::Subscribe, id) {
-            matcher.compare(id, has_publishers || is_push_stopped);
+            matcher.compare(id, has_publishers);
         }
     })
     .await?;
     Ok(matcher.finish())
 }
 
-/// Visits each service that this node stores, possibly twice, and tells whether it has publishers.
+/// Visits each service that this node stores, possibly twice, and tells whether DNS clients get publishers.
 /// On an isolated node that includes the services of its own clients, which may have reached no
 /// owner.
 async fn for_each_service(
@@ -105,7 +103,7 @@ async fn for_each_service(
     for_each(node, deadline(node), stored, async |row: DatumRow| {
         // A service that was only ever subscribed to has no version.
         if row.publishers > 0 || row.version > DatumVersion::UNKNOWN.wire() {
-            visit(&row.data_info_id, row.publishers > 0);
+            visit(&row.data_info_id, row.is_listed_at_stop.unwrap_or(row.publishers > 0));
         }
         Ok(())
     })

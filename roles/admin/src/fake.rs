@@ -122,6 +122,7 @@ pub(super) fn golden() -> FakeNode {
         data_info_id: id("com.example.golden.Echo"),
         version: 8_162_278_206_996_480,
         publishers: 1,
+        is_listed_at_stop: None,
     };
     let first = FakeCore {
         publishers: vec![publisher],

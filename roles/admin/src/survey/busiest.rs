@@ -92,6 +92,7 @@ mod tests {
                 data_info_id: DataInfoId::new(name, "", ""),
                 version,
                 publishers: version.unsigned_abs(),
+                is_listed_at_stop: None,
             },
             changes_per_second,
         }

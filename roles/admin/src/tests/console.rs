@@ -60,6 +60,7 @@ fn client_supplied_names_are_escaped_on_every_page() {
             data_info_id: id.clone(),
             version: 8_162_278_206_996_480,
             publishers: 1,
+            is_listed_at_stop: None,
         });
         let mut publisher = cores[0].publishers[0].clone();
         publisher.registration.data_info_id = id;
@@ -125,6 +126,7 @@ fn services_are_found_by_a_part_of_their_name_and_come_in_pages() {
         data_info_id: fake::id(&format!("com.example.Service{number:04}")),
         version: 8_162_278_206_996_480 + number,
         publishers: 3,
+        is_listed_at_stop: None,
     };
     let services: Vec<_> = (0..1_000).map(datum).collect();
     for (index, service) in services.iter().rev().enumerate() {
@@ -159,6 +161,7 @@ fn services_are_filtered_sorted_and_totaled() {
             data_info_id: DataInfoId::new(name, namespace, group),
             version: 8_162_278_206_996_480 + publishers,
             publishers: publishers.unsigned_abs(),
+            is_listed_at_stop: None,
         });
     }
     let port = TestPort::of(&node, SESSION);

@@ -14,7 +14,12 @@ fn publish(node: &FakeNode, id: DataInfoId, values: Vec<String>) {
     let mut publisher = cores[0].publishers[0].clone();
     (publisher.registration.data_info_id, publisher.boxes) = (id.clone(), values);
     cores[1].publishers.push(publisher);
-    cores[1].datums.push(DatumRow { data_info_id: id, version: 7, publishers: 1 });
+    cores[1].datums.push(DatumRow {
+        data_info_id: id,
+        version: 7,
+        publishers: 1,
+        is_listed_at_stop: None,
+    });
 }
 
 fn put(node: &FakeNode, data_info_id: DataInfoId, value: &str) {

@@ -1,10 +1,12 @@
 //! While pushes are stopped, every node of a cluster returns the list from the time of the stop.
 
 use super::*;
+use crate::data::Data;
 use crate::engine::tests::fixture::run_engine;
 use crate::meta::{MetaCommand, OffClient, Switch};
 use crate::model::names::NodeId;
 use crate::protocol::json::JsonList;
+use crate::query::{PageCursor, Query, QueryResult};
 use crate::session::Event;
 use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, ListLookup, Projection};
 use crate::session::tests::node::service;
@@ -96,4 +98,23 @@ fn an_enabled_client_gets_a_list_above_the_empty_one_of_another_node() {
 
     assert!(!cluster.list(moved).is_empty());
     assert!(cluster.version(moved) > cluster.version(reader));
+}
+
+#[test]
+fn a_shard_without_pinned_lists_still_names_a_service_that_has_emptied() {
+    let mut cluster = emptied();
+    let shard = cluster.nodes.engine(B).data_mut();
+    let listed_at_stop =
+        |shard: &Data| match shard.answer(&Query::Datums { after: PageCursor::Start }) {
+            Some(QueryResult::Datums(page)) => page.rows[0].is_listed_at_stop,
+            other => panic!("{other:?}"),
+        };
+    assert_eq!(listed_at_stop(shard), Some(true));
+
+    shard.pin_no_lists();
+    assert_eq!(listed_at_stop(shard), Some(true));
+
+    // A service that is empty at the stop must not win a DNS name.
+    shard.pin_lists();
+    assert_eq!(listed_at_stop(shard), Some(false));
 }
