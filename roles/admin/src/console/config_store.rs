@@ -40,7 +40,7 @@ const PROTOCOL: &str = "console";
 
 /// `POST /console/config/delete?namespace=&group=&dataId=&ifMd5=`.
 pub(crate) async fn delete(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
-    let key = config_store::key_in(node, &call.params)?;
+    let key = config_store::versions::key_in(node, &call.params).await?;
     call.config_editor(node, PROTOCOL).remove(&key, call.params.raw("ifMd5")).await?;
     Ok(redirect(&link(paths::CONFIGS, &[("done", "true")])))
 }

@@ -92,6 +92,7 @@ fn the_entries_of_an_earlier_namespace_with_such_a_name_stay_reachable() {
         run(line);
     }
     admin.run("config delete a --group G --namespace Public", b"");
+    admin.submits("/console/config/delete?namespace=Public&group=G&dataId=a", "", &[]);
     run("rollback a");
     assert_eq!(["Public", "public"].map(|it| read_as_client(&node, it, "a")), ["own", "default"]);
 }
