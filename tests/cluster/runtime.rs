@@ -188,12 +188,12 @@ fn clients_of_all_ports_leave_open_files_for_the_links_of_a_growing_cluster() {
         let reply = http::try_get(node.nacos(), "/v1/services", WAIT_TIMEOUT);
         reply.is_some_and(|it| it.status != 503)
     };
-    eventually("three links and their spares are reserved", || {
+    eventually("three links, two exit watches and their spares are reserved", || {
         let is_closed = |it: &&TcpStream| {
             it.set_nonblocking(true).expect("a socket");
             !it.peek(&mut [0]).is_err_and(|it| it.kind() == ErrorKind::WouldBlock)
         };
-        clients.iter().filter(is_closed).count() == 6
+        clients.iter().filter(is_closed).count() == 10
     });
     assert!(!is_http_served());
     drop(clients);
