@@ -201,7 +201,7 @@ fn reject_a_node(fleet: &mut Fleet) {
     fleet.watch(LONG_RECOVERY);
     fleet.verify();
     fleet.site.end_cut();
-    fleet.site.wait_until_all_have_joined();
+    fleet.site.wait_until_healthy();
     fleet.verify();
 }
 
