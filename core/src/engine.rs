@@ -151,6 +151,11 @@ impl<O: Observer> Engine<O> {
         &self.data
     }
 
+    /// Checks the states of the session's unconfirmed changes. For the simulator and tests.
+    pub fn check_session_invariants(&self) -> Result<(), String> {
+        self.session.check_invariants()
+    }
+
     /// The data shard, for calls that have no effects.
     pub fn data_mut(&mut self) -> &mut Data {
         &mut self.data

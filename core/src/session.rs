@@ -136,6 +136,10 @@ impl Session {
         self.service_side.on_persistent_changed(service, deregistered);
     }
 
+    pub(crate) fn check_invariants(&self) -> Result<(), String> {
+        self.service_side.check_invariants()
+    }
+
     /// The registrations in flight that this node's replicas will need. `None` on a standalone node.
     pub(crate) fn retained_puts(&self) -> Option<&RetainedPuts> {
         self.service_side.retained_puts()

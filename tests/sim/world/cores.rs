@@ -239,6 +239,9 @@ impl SimWorld {
         let mut machine = self.core_mut(node, core).machine.take().expect("turns do not nest");
         let result = step(&mut machine, &mut SimHost { world: self, node, core });
         self.core_mut(node, core).machine = Some(machine);
+        if let Err(what) = self.core(node, core).engine.check_session_invariants() {
+            self.report(format!("n{}: {what}", node + 1));
+        }
         result
     }
 }

@@ -51,7 +51,7 @@ pub(super) use ledger::{PREFETCH_BATCH, PrefetchTarget};
 pub(super) use pending::{PendingResponse, RegistrationAction};
 use sent_away::SentAway;
 use service::ServiceRegistrations;
-use unconfirmed::{ChangeKind, UnconfirmedChanges};
+use unconfirmed::{ChangeKind, Exposure, PutState, RemovalReason, UnconfirmedChanges};
 
 /// The registrations of the services whose home is this core.
 #[derive(Debug)]
@@ -206,18 +206,16 @@ impl SessionRegistrations {
             previous
         });
         let register_id = publisher.register_id.clone();
-        self.changes.insert(
-            token,
-            data_info_id,
-            register_id,
-            ChangeKind::Put(previous),
-            Some(pending),
-        );
+        let state = if is_active { PutState::Sent } else { PutState::Withheld };
+        let kind = ChangeKind::Put { previous, state };
+        self.changes.insert(token, data_info_id, register_id, kind, Some(pending));
         if (predecessor.is_some() || is_contested)
             && let Some(change) = self.changes.find(token)
         {
-            (change.predecessor, change.needs_repair) = (predecessor, is_contested);
-            change.is_unsent = !is_active;
+            change.predecessor = predecessor;
+            if is_contested {
+                change.exposure = Exposure::Earlier;
+            }
         }
         if !is_active {
             stats.registrations_stale += 1;
@@ -271,7 +269,8 @@ impl SessionRegistrations {
             return;
         }
         let removal = Removal { holder, precedence, may_return: false, successor: None };
-        self.send_removal(data_info_id, register_id, removal, Some(pending), actions);
+        let reason = RemovalReason::Plain;
+        self.send_removal(data_info_id, register_id, removal, reason, Some(pending), actions);
     }
 
     /// Answers the client of a change after a degraded list was built, unless the list omits its
@@ -370,18 +369,26 @@ impl SessionRegistrations {
     /// The service of a change, unless that is only the check of a lease.
     pub(super) fn awaited_service(&mut self, token: Token) -> Option<&DataInfoId> {
         let change = self.changes.find(token)?;
-        (!change.is_check || change.pending.is_some()).then_some(&change.data_info_id)
+        if change.is_in(PutState::Check) { None } else { Some(&change.data_info_id) }
     }
 
     /// The service and the age of each change whose confirmation is overdue.
     pub(super) fn late_changes(&self) -> impl Iterator<Item = (&DataInfoId, Duration)> {
-        let late = self.changes.iter().filter(|it| it.timeouts > 0 && !it.is_retry);
-        late.map(|it| (&it.data_info_id, limits::RESEND_AFTER * it.timeouts))
+        let late = self
+            .changes
+            .iter()
+            .filter(|change| change.timeouts > 0 && !change.is_in(PutState::AwaitingRoom));
+        late.map(|change| (&change.data_info_id, limits::RESEND_AFTER * change.timeouts))
     }
 
     /// Whether a change only ends a claim that another node has taken over.
     pub(super) fn is_handover(&mut self, token: Token) -> bool {
-        self.changes.find(token).and_then(|it| it.ending).is_some_and(|it| it.cause == Cause::Moved)
+        let ending = self.changes.find(token).and_then(|change| change.ending());
+        matches!(ending, Some(ClaimEnding { cause: Cause::Moved, .. }))
+    }
+
+    pub(super) fn check_invariants(&self) -> Result<(), String> {
+        self.changes.check_invariants()
     }
 
     pub(super) fn is_unconfirmed(&self, token: Token) -> bool {
@@ -456,8 +463,8 @@ impl SessionRegistrations {
             successor,
         };
         let token = self.changes.next_token();
-        self.send_removal(data_info_id, register_id, removal, None, actions);
-        self.changes.find(token)?.ending = Some(ending);
+        let reason = RemovalReason::Ended(ending);
+        self.send_removal(data_info_id, register_id, removal, reason, None, actions);
         if let Some(promoted) = promoted {
             self.ask_again(promoted, actions);
         }
@@ -506,11 +513,12 @@ impl SessionRegistrations {
         data_info_id: DataInfoId,
         register_id: RegisterId,
         removal: Removal,
+        reason: RemovalReason,
         pending: Option<PendingResponse>,
         actions: &mut Vec<RegistrationAction>,
     ) {
         let removal = Box::new(removal);
-        let change = ChangeKind::Remove(removal.clone());
+        let change = ChangeKind::Remove { removal: removal.clone(), reason };
         let token = self.changes.next_token();
         if removal.successor.is_some() {
             self.ledger.record_sent(&data_info_id, &register_id, token);

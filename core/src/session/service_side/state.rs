@@ -111,6 +111,10 @@ impl ServiceSide {
         self.reads.silent_peers = nodes;
     }
 
+    pub(in crate::session) fn check_invariants(&self) -> Result<(), String> {
+        self.registrations.check_invariants()
+    }
+
     pub(in crate::session) fn retained_puts(&self) -> Option<&RetainedPuts> {
         Some(&self.cluster.as_ref()?.retained)
     }

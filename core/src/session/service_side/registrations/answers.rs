@@ -12,7 +12,7 @@ use crate::session::refusal::RefusalReason;
 use super::SessionRegistrations;
 use super::ledger::Rollback;
 use super::pending::{PendingResponse, RegistrationAction};
-use super::unconfirmed::{ChangeKind, UnconfirmedChange};
+use super::unconfirmed::{ChangeKind, Exposure, PutState, RemovalReason, UnconfirmedChange};
 
 impl SessionRegistrations {
     /// Handles the owner's confirmation or rejection of a change. Returns the request that the caller must
@@ -47,7 +47,8 @@ impl SessionRegistrations {
         }
         // The owner had no room for one copy of a repeated registration, but may have listed a later one.
         if matches!(denial, Denial::NoRoom(_))
-            && self.changes.find(token).is_some_and(|it| it.is_repeated)
+            && let Some(change) = self.changes.find(token)
+            && change.exposure == Exposure::Repeated
             && self.rebuild_message(token).is_some()
             && self.ask_again(token, actions)
         {
@@ -57,7 +58,7 @@ impl SessionRegistrations {
             return;
         };
         // A removal always takes effect. A denial concerns only its successor.
-        if matches!(change.change, ChangeKind::Remove(_)) {
+        if matches!(change.kind, ChangeKind::Remove { .. }) {
             actions.extend(change.pending.take().map(PendingResponse::accepted));
         }
         match denial {
@@ -78,7 +79,7 @@ impl SessionRegistrations {
         let (mut merged, mut next) = (Vec::new(), Some(last));
         while let Some(token) = next
             && let Some(change) = self.changes.find(token)
-            && matches!(change.change, ChangeKind::Put(_))
+            && matches!(change.kind, ChangeKind::Put { .. })
         {
             next = change.predecessor.take();
             merged.push(token);
@@ -97,18 +98,19 @@ impl SessionRegistrations {
         token: Token,
         actions: &mut Vec<RegistrationAction>,
     ) -> bool {
-        let is_awaited = self
-            .changes
-            .find(token)
-            .is_some_and(|it| it.pending.is_some() && matches!(it.change, ChangeKind::Put(_)));
-        let Some(change) = is_awaited.then(|| self.changes.take(token)).flatten() else {
+        match self.changes.find(token) {
+            Some(UnconfirmedChange { kind: ChangeKind::Put { .. }, pending: Some(_), .. }) => {}
+            _ => return false,
+        }
+        let Some(change) = self.changes.take(token) else {
             return false;
         };
         let (id, retry) = (&change.data_info_id, self.changes.next_token());
         self.ledger.record_sent(id, &change.register_id, retry);
-        self.changes.insert(retry, id, change.register_id, change.change, change.pending);
+        self.changes.insert(retry, id, change.register_id, change.kind, change.pending);
         if let Some(moved) = self.changes.find(retry) {
-            (moved.predecessor, moved.needs_repair) = (change.predecessor, true);
+            (moved.predecessor, moved.exposure) = (change.predecessor, Exposure::Earlier);
+            moved.leave(PutState::Withheld);
         }
         if let Some(predecessor) = change.predecessor.and_then(|it| self.changes.find(it)) {
             predecessor.next = Some(retry);
@@ -126,12 +128,12 @@ impl SessionRegistrations {
         actions: &mut Vec<RegistrationAction>,
     ) {
         let (data_info_id, register_id) = (change.data_info_id, change.register_id);
-        let needs_repair = change.needs_repair || change.is_repeated || change.pending.is_none();
+        let needs_repair = change.exposure > Exposure::Previous || change.pending.is_none();
         let mut next = change.next.and_then(|next| self.changes.find(next));
-        if let Some(next) = &mut next {
-            next.needs_repair |= needs_repair;
+        if needs_repair && let Some(next) = &mut next {
+            next.exposure = next.exposure.max(Exposure::Earlier);
         }
-        if let (Some(pending), ChangeKind::Put(previous)) = (change.pending, change.change) {
+        if let (Some(pending), ChangeKind::Put { previous, .. }) = (change.pending, change.kind) {
             if let Some(next) = next {
                 next.inherit(previous, pending.count_change);
             } else if let Some(rollback) =
@@ -147,10 +149,10 @@ impl SessionRegistrations {
         // timeout, until the owner has room.
         let (retry_token, is_partial) = (self.changes.next_token(), change.is_partial);
         if self.ledger.replace_token(&data_info_id, &register_id, token, retry_token) {
-            let change = ChangeKind::Put(None);
-            self.changes.insert(retry_token, &data_info_id, register_id, change, None);
+            let kind = ChangeKind::resent(PutState::AwaitingRoom);
+            self.changes.insert(retry_token, &data_info_id, register_id, kind, None);
             if let Some(retry) = self.changes.find(retry_token) {
-                (retry.is_retry, retry.is_partial) = (true, is_partial);
+                retry.is_partial = is_partial;
             }
         }
     }
@@ -178,7 +180,14 @@ impl SessionRegistrations {
                     may_return: true,
                     successor: None,
                 };
-                self.send_removal(service.clone(), id, removal, None, actions);
+                self.send_removal(
+                    service.clone(),
+                    id,
+                    removal,
+                    RemovalReason::Plain,
+                    None,
+                    actions,
+                );
             }
         }
     }
@@ -191,6 +200,7 @@ impl SessionRegistrations {
         removed: Precedence,
         actions: &mut Vec<RegistrationAction>,
     ) {
+        let is_check = change.is_in(PutState::Check);
         let (data_info_id, register_id) = (change.data_info_id, change.register_id);
         let is_active = self.ledger.record_refused(&data_info_id, &register_id, token);
         match change.pending {
@@ -199,9 +209,9 @@ impl SessionRegistrations {
                 actions.push(pending.refused(data_info_id, refusal));
             }
             None if is_active
-                && (change.is_check || !self.may_have_moved(&data_info_id, &register_id)) =>
+                && (is_check || !self.may_have_moved(&data_info_id, &register_id)) =>
             {
-                self.unlisted_leases += u64::from(change.is_check);
+                self.unlisted_leases += u64::from(is_check);
                 self.resend_above(data_info_id, register_id, removed, actions);
             }
             None => {}
@@ -229,7 +239,8 @@ impl SessionRegistrations {
         let token = self.changes.next_token();
         let raised = self.ledger.raise_above(&data_info_id, &register_id, removed, token);
         if let Some(publisher) = raised {
-            self.changes.insert(token, &data_info_id, register_id, ChangeKind::Put(None), None);
+            let kind = ChangeKind::resent(PutState::Sent);
+            self.changes.insert(token, &data_info_id, register_id, kind, None);
             actions.push(RegistrationAction::ToOwner(ToData::Put {
                 data_info_id,
                 publisher,

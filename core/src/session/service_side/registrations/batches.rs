@@ -10,6 +10,7 @@ use crate::session::core_message::BatchRole;
 
 use super::SessionRegistrations;
 use super::service::ServiceRegistrations;
+use super::unconfirmed::Exposure;
 
 impl SessionRegistrations {
     /// The stored claim with which the owner is asked about a batch. Returns `None` unless each
@@ -42,7 +43,8 @@ impl SessionRegistrations {
     pub(in crate::session::service_side) fn unmark(&mut self, marked: Token) -> Token {
         let token = marked.without_batch_marks();
         if marked.has(Token::ALL_LISTED)
-            && let Some(change) = self.changes.find(token).filter(|it| !it.is_repeated)
+            && let Some(change) = self.changes.find(token)
+            && change.exposure != Exposure::Repeated
             && let Some(pending) = &mut change.pending
         {
             let connection = pending.origin.connect_id;

@@ -12,7 +12,7 @@ use crate::model::publisher::Publisher;
 
 use super::SessionRegistrations;
 use super::pending::RegistrationAction;
-use super::unconfirmed::ChangeKind;
+use super::unconfirmed::{ChangeKind, PutState};
 
 /// The check of the gRPC clients after this node has rejoined. Meanwhile, another client with the same instance may have
 /// left a tombstone above theirs.
@@ -78,7 +78,7 @@ impl SessionRegistrations {
         if let Some(change) =
             self.resend_confirmed(service, id, actions).and_then(|it| self.changes.find(it))
         {
-            change.is_check = true;
+            change.kind = ChangeKind::resent(PutState::Check);
         }
         true
     }
@@ -104,7 +104,7 @@ impl SessionRegistrations {
         let claims = self.ledger.find(service, id).filter(|it| !it.is_refused())?;
         let (publisher, token) = (Arc::clone(&claims.publisher), self.changes.next_token());
         self.ledger.record_sent(service, id, token);
-        self.changes.insert(token, service, id.clone(), ChangeKind::Put(None), None);
+        self.changes.insert(token, service, id.clone(), ChangeKind::resent(PutState::Sent), None);
         actions.push(RegistrationAction::ToOwner(ToData::Put {
             data_info_id: service.clone(),
             publisher,

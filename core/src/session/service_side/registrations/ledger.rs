@@ -5,8 +5,11 @@
 //! claim's connection closes. That is needed because a reconnect may be accepted before the
 //! connection that it replaces. An update on an older connection [can take over too](super::updates).
 
+mod budget;
+mod prefetch;
+mod rejections;
+
 use std::collections::hash_map::Entry;
-use std::hint::black_box;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -20,7 +23,6 @@ use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::replacement::ReplacedRoom;
-use crate::protocol::instance_text::bytes_without_health;
 use crate::session::core_message::CountChange;
 use crate::session::refusal::RefusalReason;
 use crate::session::service_side::service_index::ServiceIndex;
@@ -28,36 +30,11 @@ use crate::support::budget::BudgetShare;
 use crate::support::sets::SmallSet;
 use crate::support::tables::{Seed, SeededMap};
 
-use super::service::{CONFIRMED, RegistrationClaims, ServiceRegistrations};
+use super::service::{RegistrationClaims, ServiceRegistrations};
 use super::sums::SumsBySlot;
-
-/// The number of registrations that are prefetched together.
-pub(in crate::session) const PREFETCH_BATCH: usize = 16;
-
-/// Prefetches these bytes, up to a few cache lines.
-fn prefetch_bytes(bytes: &[u8]) {
-    const LINE_BYTES: usize = 64;
-    const LINES_MAX: usize = 8;
-    let (mut all, mut offset) = (bytes.last().copied().unwrap_or(0), 0);
-    while offset < bytes.len().min(LINES_MAX * LINE_BYTES) {
-        all |= bytes[offset];
-        offset += LINE_BYTES;
-    }
-    black_box(all);
-}
-
-/// A registration that is about to be handled.
-#[derive(Clone, Copy)]
-pub(in crate::session) struct PrefetchTarget<'a> {
-    pub(in crate::session) data_info_id: &'a DataInfoId,
-    pub(in crate::session) register_id: &'a RegisterId,
-    /// The record, if another core built it. In that case none of it is in this core's cache.
-    pub(in crate::session) from_core: Option<&'a Publisher>,
-}
-
-/// The memory of a service besides its name and publishers: its table entries in the session and
-/// the owner.
-const SERVICE_BYTES: usize = 400;
+use budget::{Allowance, check_count, check_room, check_update, service_bytes};
+pub(in crate::session) use prefetch::{PREFETCH_BATCH, PrefetchTarget};
+pub(super) use rejections::Rollback;
 
 /// The claims of one connection. The registration id comes first, because it is stored inline and
 /// compared first.
@@ -83,24 +60,6 @@ pub(super) struct WithdrawnClaim {
     pub(super) precedence: Precedence,
     /// The claim that takes over, and the token of its latest change.
     pub(super) successor: Option<(Arc<Publisher>, Token)>,
-}
-
-/// What has become of an id whose active claim was rolled back.
-#[derive(Debug)]
-pub(super) enum Rollback {
-    /// The connection's previous claim is active again.
-    Restored,
-    /// The claim of another connection is active. Its latest change has this token.
-    Promoted(Token),
-    /// No claim is left. This was the refused one.
-    Dropped(Arc<Publisher>),
-}
-
-/// The room that a claim may take over from its connection's other claims.
-#[derive(Clone, Copy, Debug, Default)]
-struct Allowance {
-    claims: usize,
-    bytes: usize,
 }
 
 /// The claims on the services whose home is this core.
@@ -207,33 +166,6 @@ impl ClaimLedger {
             let publisher = claim_of(claims).filter(|_| may_match);
             publisher.is_some_and(|it| clients.matches(it.address.into(), &it.app))
         })
-    }
-
-    /// Prefetches what [`Self::claim`] and the owner will need, in passes: the records from other
-    /// cores, then the table entries, then the stored records.
-    pub(super) fn prefetch(&self, publishes: [Option<PrefetchTarget<'_>>; PREFETCH_BATCH]) {
-        for publish in publishes.iter().flatten() {
-            black_box(publish.register_id.is_uuid());
-            if let Some(publisher) = publish.from_core {
-                black_box(publisher.holder.incarnation);
-                prefetch_bytes(publisher.boxes.bytes());
-            }
-        }
-        let stored = publishes.map(|publish| {
-            let publish = publish?;
-            let service = self.services.get(publish.data_info_id)?;
-            service.find_by_hash(&self.hasher, publish.register_id)
-        });
-        for publisher in stored.iter().flatten() {
-            // Touch each field, because the compiler chooses the layout.
-            let Publisher { holder, precedence, boxes, register_id, .. } = &***publisher;
-            black_box((holder.connect_id.slot, precedence.version, boxes.count()));
-            black_box((register_id.is_uuid(), Arc::strong_count(publisher)));
-        }
-        for publisher in stored.iter().flatten() {
-            // The next published data will reuse this memory.
-            prefetch_bytes(publisher.boxes.bytes());
-        }
     }
 
     /// Records a claim. If it becomes active, it must be sent to the owner with `token`. A claim
@@ -379,96 +311,6 @@ impl ClaimLedger {
         if let Some(registration) = self.find_mut(data_info_id, register_id) {
             registration.last_token = token;
         }
-    }
-
-    /// Records that a tombstone made the owner reject the claim sent with `token`. Returns false if
-    /// another claim is active.
-    pub(super) fn record_refused(
-        &mut self,
-        data_info_id: &DataInfoId,
-        register_id: &RegisterId,
-        token: Token,
-    ) -> bool {
-        let registration = self.find_mut(data_info_id, register_id);
-        let Some(registration) = registration.filter(|it| it.last_token == token) else {
-            return false;
-        };
-        registration.refuse();
-        true
-    }
-
-    /// Replaces the claim sent with `token`, for which the owner had no room, by its connection's
-    /// previous one. Returns `None` unless it was the active claim.
-    pub(super) fn roll_back(
-        &mut self,
-        data_info_id: &DataInfoId,
-        register_id: &RegisterId,
-        token: Token,
-        previous: Option<Arc<Publisher>>,
-    ) -> Option<Rollback> {
-        let registration =
-            self.services.get_mut(data_info_id)?.find_mut(&self.hasher, register_id)?;
-        let refused = Arc::clone(registration.claim_with(token)?);
-        let (holder, before) = (refused.holder, registration.memory_bytes());
-        let was_active = registration.take_displaced(holder.connect_id).is_none();
-        if let Some(mut previous) = previous {
-            Publisher::set_incarnation(&mut previous, holder.incarnation);
-            registration.displace(previous, CONFIRMED);
-        } else {
-            let key = (register_id.clone(), data_info_id.clone());
-            remove_from_index(&mut self.by_connection, holder.connect_id, &key);
-        }
-        let rollback = was_active.then(|| {
-            let Some((active, token)) = registration.take_newest_displaced() else {
-                return Rollback::Dropped(refused);
-            };
-            let is_own = active.holder == holder;
-            self.sums.replace(data_info_id, Some(&registration.publisher), Some(&active));
-            (registration.publisher, registration.last_token) = (active, token);
-            if is_own { Rollback::Restored } else { Rollback::Promoted(token) }
-        });
-        self.share.replace(before, registration.memory_bytes());
-        if let Some(Rollback::Dropped(_)) = rollback {
-            self.drop_registration(data_info_id, register_id);
-        }
-        rollback
-    }
-
-    /// Gives the claim sent with `token` a new token for resending. Returns false if another claim
-    /// is active.
-    pub(super) fn replace_token(
-        &mut self,
-        data_info_id: &DataInfoId,
-        register_id: &RegisterId,
-        token: Token,
-        retry_token: Token,
-    ) -> bool {
-        self.find_mut(data_info_id, register_id)
-            .filter(|it| it.last_token == token)
-            .map(|it| it.last_token = retry_token)
-            .is_some()
-    }
-
-    /// Raises the active claim's stamp above a removal, and returns the claim to be sent with
-    /// `token`. Returns `None` if its version is below that of the removal.
-    pub(super) fn raise_above(
-        &mut self,
-        data_info_id: &DataInfoId,
-        register_id: &RegisterId,
-        removed: Precedence,
-        token: Token,
-    ) -> Option<Arc<Publisher>> {
-        let registration =
-            self.services.get_mut(data_info_id)?.find_mut(&self.hasher, register_id)?;
-        if registration.publisher.precedence.version < removed.version {
-            return None;
-        }
-        let stamp = registration.publisher.precedence.stamp.max(removed.stamp.saturating_add(1));
-        let raised = Arc::new(registration.publisher.restamped(stamp));
-        self.sums.replace(data_info_id, Some(&registration.publisher), Some(&raised));
-        registration.publisher = raised;
-        registration.last_token = token;
-        Some(Arc::clone(&registration.publisher))
     }
 
     fn find_mut(
@@ -631,53 +473,6 @@ fn remove_from_index(
             claims.remove(&connect_id);
         }
     }
-}
-
-/// Checks that the connection may have one more claim.
-fn check_count(
-    claims: &SeededMap<ConnectId, ClaimSet>,
-    connect_id: ConnectId,
-    allowance: Allowance,
-) -> Result<(), RefusalReason> {
-    let claims = claims.get(&connect_id);
-    let count = claims.map_or(0, ClaimSet::len);
-    if count < limits::REGISTRATIONS_PER_CONNECTION_MAX || allowance.claims > 0 {
-        Ok(())
-    } else {
-        Err(RefusalReason::TooManyRegistrations)
-    }
-}
-
-/// Checks that the budget allows replacing `replaced` bytes with `bytes`.
-#[inline]
-fn check_room(share: &mut BudgetShare, replaced: usize, bytes: usize) -> Result<(), RefusalReason> {
-    if bytes <= replaced || share.has_room(bytes - replaced) {
-        Ok(())
-    } else {
-        Err(RefusalReason::TooManyBytes { limit: share.limit() })
-    }
-}
-
-/// Checks that the budget allows a connection to replace its claim. A change of health needs no room,
-/// and the bytes that it has taken above the limit cannot be used for anything else.
-#[inline(always)]
-fn check_update(
-    share: &mut BudgetShare,
-    old: &Publisher,
-    new: &Publisher,
-    allowance: Allowance,
-) -> Result<(), RefusalReason> {
-    if allowance.bytes > old.weight() {
-        return check_room(share, allowance.bytes, new.weight());
-    }
-    if !share.is_overdrawn() && check_room(share, old.weight(), new.weight()).is_ok() {
-        return Ok(());
-    }
-    check_room(share, bytes_without_health(old), bytes_without_health(new))
-}
-
-fn service_bytes(data_info_id: &DataInfoId) -> usize {
-    SERVICE_BYTES + data_info_id.len()
 }
 
 impl ClaimOutcome {

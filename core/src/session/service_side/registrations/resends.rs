@@ -11,8 +11,8 @@ use crate::model::publisher::Precedence;
 use crate::session::refusal::RefusalReason;
 
 use super::SessionRegistrations;
-use super::pending::{PendingResponse, RegistrationAction};
-use super::unconfirmed::ChangeKind;
+use super::pending::RegistrationAction;
+use super::unconfirmed::{ChangeKind, Exposure, PutState, RemovalReason};
 
 impl SessionRegistrations {
     /// Resends the unconfirmed changes of the selected services, built from the current state.
@@ -23,9 +23,10 @@ impl SessionRegistrations {
     ) {
         for token in self.changes.tokens_of(is_selected) {
             if let Some(change) = self.changes.find(token) {
-                change.is_repeated = true;
-                let (service, id) = (&change.data_info_id, &change.register_id);
-                actions.extend(change.ending.and_then(|it| it.explain(service, id)));
+                change.exposure = Exposure::Repeated;
+                if let Some(ending) = change.ending() {
+                    actions.extend(ending.explain(&change.data_info_id, &change.register_id));
+                }
             }
             if let Some(message) = self.rebuild_message(token) {
                 actions.push(RegistrationAction::ToOwner(message));
@@ -59,14 +60,14 @@ impl SessionRegistrations {
         // The resync after the isolation removes the publisher too.
         let is_dispensable = is_crowded
             && is_degraded
-            && matches!(&change.change, ChangeKind::Remove(it) if it.successor.is_none());
+            && matches!(&change.kind, ChangeKind::Remove { removal, .. } if removal.successor.is_none());
         if change.pending.is_none() && (message.is_none() || is_dispensable) {
             self.changes.take(token);
             return;
         }
         change.timeouts = change.timeouts.saturating_add(1);
         let waited = limits::RESEND_AFTER * change.timeouts;
-        let is_due = (change.is_retry || waited >= resend_after)
+        let is_due = (change.is_in(PutState::AwaitingRoom) || waited >= resend_after)
             && (now >= self.busy_until || change.timeouts >= limits::RESEND_DEFERRALS_MAX);
         if is_degraded && change.pending.is_some() {
             actions.push(RegistrationAction::AnswerWhenVisible {
@@ -74,8 +75,8 @@ impl SessionRegistrations {
                 token,
             });
         } else if !is_degraded && is_due {
-            (change.timeouts, change.is_retry) = (0, false);
-            change.is_repeated = true;
+            (change.timeouts, change.exposure) = (0, Exposure::Repeated);
+            change.leave(PutState::AwaitingRoom);
             actions.extend(message.map(RegistrationAction::ToOwner));
         }
         self.changes.retry_at(now + limits::RESEND_AFTER, token);
@@ -94,7 +95,7 @@ impl SessionRegistrations {
             return;
         };
         let (data_info_id, register_id) = (change.data_info_id.clone(), change.register_id.clone());
-        let is_put = matches!(change.change, ChangeKind::Put(_));
+        let is_put = matches!(change.kind, ChangeKind::Put { .. });
         let is_covered = is_put && self.confirmed(&data_info_id, &register_id).is_some();
         let Some(change) = self.changes.find(token) else {
             return;
@@ -105,7 +106,7 @@ impl SessionRegistrations {
         pending.intervals += 1;
         // No answer will come for an unsent claim that has ended, and later gRPC calls may wait for it.
         let connection = pending.origin.connect_id;
-        let has_ended = change.is_unsent
+        let has_ended = change.is_in(PutState::Withheld)
             && connection.is_grpc()
             && self
                 .ledger
@@ -118,8 +119,9 @@ impl SessionRegistrations {
         } else {
             let core = pending.origin.connect_id.core;
             let credit = std::mem::take(&mut pending.origin.credit);
-            actions
-                .extend((credit > 0).then_some(RegistrationAction::ReturnCredit { core, credit }));
+            if credit > 0 {
+                actions.push(RegistrationAction::ReturnCredit { core, credit });
+            }
             change.pending = Some(pending);
         }
     }
@@ -131,19 +133,16 @@ impl SessionRegistrations {
         let data_info_id = unconfirmed.data_info_id.clone();
         let register_id = unconfirmed.register_id.clone();
         let active = self.ledger.find(&data_info_id, &register_id);
-        match &unconfirmed.change {
-            ChangeKind::Put(_) => {
+        match &unconfirmed.kind {
+            ChangeKind::Put { .. } => {
                 let active = active.filter(|active| active.last_token == token)?;
                 Some(ToData::Put { publisher: Arc::clone(&active.publisher), data_info_id, token })
             }
-            ChangeKind::Remove(removal) => {
+            ChangeKind::Remove { removal, reason } => {
                 let mut removal = removal.clone();
                 // A client that has its response may have registered again, so the removal spares later claims from then on.
-                if unconfirmed.is_unclaimed
-                    && unconfirmed
-                        .pending
-                        .as_ref()
-                        .is_some_and(PendingResponse::precludes_new_claim)
+                if let (RemovalReason::Unclaimed, Some(pending)) = (reason, &unconfirmed.pending)
+                    && pending.precludes_new_claim()
                 {
                     removal.precedence = Precedence::UNCLAIMED;
                 }

@@ -1,4 +1,26 @@
 //! Changes that the owner has not confirmed, with their waiting requests and resend deadlines.
+//!
+//! A change is a registration or a removal. It ends with the owner's answer, or at a timeout if no
+//! request waits for it and a later change has taken its place. A registration has a [`PutState`]:
+//!
+//! | From | Event | To |
+//! |---|---|---|
+//! | | A client registers, or the session sends a claim again | `Sent` |
+//! | | A client registers, but the claim of another connection outranks it | `Withheld` |
+//! | | A lease is renewed, and its claim is due for a check | `Check` |
+//! | `Withheld` | Its claim becomes active | `Sent`, under another token |
+//! | `Check` | The session takes another incarnation | `Sent` |
+//! | any | The owner has no room, and no request waits | `AwaitingRoom`, under another token |
+//! | `AwaitingRoom` | Its timeout | `Sent` |
+//! | any | The owner has no room for a repeated change, and a request waits | `Sent`, under another token |
+//! | any | The owner has no room otherwise | The end; the previous claim is restored |
+//! | any | The owner confirms it, or a tombstone hides it | The end |
+//!
+//! A removal has a [`RemovalReason`], and always takes effect. Its only transition is from `Unclaimed`
+//! to `Plain`, when the session takes another incarnation.
+//!
+//! In each state, the [`Exposure`] of a change can only rise, and its request can be answered early: by
+//! a degraded list, by the confirmation of a later change, or after a timeout.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,7 +44,7 @@ pub(super) struct UnconfirmedChange {
     generation: u32,
     pub(super) data_info_id: DataInfoId,
     pub(super) register_id: RegisterId,
-    pub(super) change: ChangeKind,
+    pub(super) kind: ChangeKind,
     /// The next change that the same connection made to this id before the owner answered.
     pub(super) next: Option<Token>,
     /// The registration that this change replaced before the owner answered it.
@@ -31,44 +53,125 @@ pub(super) struct UnconfirmedChange {
     pub(super) pending: Option<PendingResponse>,
     /// The number of timeouts since the change was last sent.
     pub(super) timeouts: u32,
-    /// The owner had no room for the change, so it is sent at its next timeout.
-    pub(super) is_retry: bool,
-    /// The change was sent more than once, or may be part of a resync.
-    pub(super) is_repeated: bool,
-    /// The owner may hold something other than the claim that a rollback restores.
-    pub(super) needs_repair: bool,
-    /// The claim of another connection outranks this registration, so it was not sent.
-    pub(super) is_unsent: bool,
-    /// The change repeats a confirmed claim, to learn whether the owner still lists it.
-    pub(super) is_check: bool,
+    pub(super) exposure: Exposure,
     /// It may not use the room of its connection's other claims, even after its request has timed out.
     pub(super) is_partial: bool,
-    /// The removal is a deregistration without a claim, and its precedence is the time of the request.
-    pub(super) is_unclaimed: bool,
-    /// Why a claim was removed. A cut link loses that hint together with the removal.
-    pub(super) ending: Option<ClaimEnding>,
 }
 
 /// The content of a change.
 #[derive(Debug)]
 pub(super) enum ChangeKind {
-    /// A registration. A resend uses the claim that is active at that time. Holds the connection's
-    /// previous claim, which is restored if the owner rejects this one.
-    Put(Option<Arc<Publisher>>),
+    /// A registration. A resend uses the claim that is active at that time.
+    Put {
+        /// The connection's previous claim, which is restored if the owner has no room.
+        previous: Option<Arc<Publisher>>,
+        state: PutState,
+    },
     /// A removal. Boxed, because few changes are removals.
-    Remove(Box<Removal>),
+    Remove { removal: Box<Removal>, reason: RemovalReason },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PutState {
+    /// It is on its way to the owner.
+    Sent,
+    /// The claim of another connection outranks it, so it was not sent.
+    Withheld,
+    /// It repeats a confirmed claim, to learn whether the owner still lists it.
+    Check,
+    /// The owner had no room, so it is sent at its next timeout.
+    AwaitingRoom,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum RemovalReason {
+    /// The message itself implies the cause.
+    Plain,
+    /// A connection's claim has ended. A cut link loses the hint about that together with the removal.
+    Ended(ClaimEnding),
+    /// A connection without a claim has deregistered. The precedence is the time of the request.
+    Unclaimed,
+}
+
+/// What an owner that has no room for a change may hold instead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Exposure {
+    /// Only the claim that a rollback restores.
+    Previous,
+    /// Any earlier claim of this session, so the result of a rollback must be sent.
+    Earlier,
+    /// Also the change itself, because it was sent more than once or may be part of a resync.
+    Repeated,
+}
+
+impl ChangeKind {
+    /// A registration that has nothing to restore.
+    pub(super) fn resent(state: PutState) -> Self {
+        Self::Put { previous: None, state }
+    }
 }
 
 impl UnconfirmedChange {
+    /// `None` for a removal.
+    pub(super) fn put_state(&self) -> Option<PutState> {
+        match self.kind {
+            ChangeKind::Put { state, .. } => Some(state),
+            ChangeKind::Remove { .. } => None,
+        }
+    }
+
+    pub(super) fn is_in(&self, state: PutState) -> bool {
+        self.put_state() == Some(state)
+    }
+
+    /// Moves a registration from this state to `Sent`. Any other change stays as it is.
+    pub(super) fn leave(&mut self, left: PutState) {
+        if let ChangeKind::Put { state, .. } = &mut self.kind
+            && *state == left
+        {
+            *state = PutState::Sent;
+        }
+    }
+
+    pub(super) fn ending(&self) -> Option<ClaimEnding> {
+        match self.kind {
+            ChangeKind::Remove { reason: RemovalReason::Ended(ending), .. } => Some(ending),
+            ChangeKind::Remove { .. } | ChangeKind::Put { .. } => None,
+        }
+    }
+
+    fn is_unclaimed(&self) -> bool {
+        matches!(self.kind, ChangeKind::Remove { reason: RemovalReason::Unclaimed, .. })
+    }
+
     /// Takes over the rollback target and the count change of the preceding change, which the owner
     /// rejected.
     pub(super) fn inherit(&mut self, restored: Option<Arc<Publisher>>, count_change: CountChange) {
-        if let ChangeKind::Put(previous) = &mut self.change {
+        if let ChangeKind::Put { previous, .. } = &mut self.kind {
             *previous = restored;
         }
         if let Some(pending) = &mut self.pending {
             pending.count_change = count_change;
         }
+    }
+
+    /// Whether its fields are a combination that its state allows.
+    fn is_valid(&self) -> bool {
+        let is_own_request = |pending: &PendingResponse| pending.register_id == self.register_id;
+        let fits_state = match &self.kind {
+            ChangeKind::Put { previous, state: PutState::Check | PutState::AwaitingRoom } => {
+                previous.is_none() && self.pending.is_none() && self.predecessor.is_none()
+            }
+            ChangeKind::Put { state: PutState::Withheld, .. } => self.exposure > Exposure::Previous,
+            ChangeKind::Put { previous, state: PutState::Sent } => {
+                previous.as_ref().is_none_or(|claim| claim.register_id == self.register_id)
+            }
+            ChangeKind::Remove { removal, reason: RemovalReason::Unclaimed } => {
+                removal.successor.is_none() && !removal.may_return && self.predecessor.is_none()
+            }
+            ChangeKind::Remove { .. } => self.predecessor.is_none(),
+        };
+        fits_state && self.pending.as_ref().is_none_or(is_own_request)
     }
 }
 
@@ -103,7 +206,7 @@ impl UnconfirmedChanges {
         token: Token,
         data_info_id: &DataInfoId,
         register_id: RegisterId,
-        change: ChangeKind,
+        kind: ChangeKind,
         pending: Option<PendingResponse>,
     ) {
         debug_assert_eq!(token, self.next_token(), "tokens must be consecutive");
@@ -112,19 +215,13 @@ impl UnconfirmedChanges {
             generation: self.generation,
             data_info_id: data_info_id.clone(),
             register_id,
-            change,
+            kind,
             next: None,
             predecessor: None,
             is_partial: pending.as_ref().is_some_and(|it| it.is_partial),
             pending,
             timeouts: 0,
-            is_retry: false,
-            is_repeated: false,
-            needs_repair: false,
-            is_unsent: false,
-            is_check: false,
-            is_unclaimed: false,
-            ending: None,
+            exposure: Exposure::Previous,
         });
         self.sent.push(token);
     }
@@ -140,22 +237,49 @@ impl UnconfirmedChanges {
         service: &DataInfoId,
         id: &RegisterId,
     ) -> impl Iterator<Item = &mut PendingResponse> {
-        let unclaimed = self.slots.iter_mut().map(|(_, it)| it).filter(|it| it.is_unclaimed);
-        let named =
-            unclaimed.filter(move |it| (&it.data_info_id, &it.register_id) == (service, id));
-        named.filter_map(|it| it.pending.as_mut())
+        self.slots.iter_mut().filter_map(move |(_, change)| {
+            let is_named = change.data_info_id == *service && change.register_id == *id;
+            if is_named && change.is_unclaimed() { change.pending.as_mut() } else { None }
+        })
     }
 
     /// Keeps deregistrations without a claim from affecting other claims, and checks from overriding a tombstone.
     pub(super) fn confine(&mut self) {
-        for (_, it) in &mut self.slots {
-            it.is_check = false;
-            if let ChangeKind::Remove(removal) = &mut it.change
-                && std::mem::take(&mut it.is_unclaimed)
+        for (_, change) in &mut self.slots {
+            change.leave(PutState::Check);
+            if let ChangeKind::Remove { removal, reason: reason @ RemovalReason::Unclaimed } =
+                &mut change.kind
             {
-                removal.precedence = Precedence::LOWEST;
+                (*reason, removal.precedence) = (RemovalReason::Plain, Precedence::LOWEST);
             }
         }
+    }
+
+    /// Checks the state of each change, its links to other changes, and that it has a timeout.
+    pub(super) fn check_invariants(&self) -> Result<(), String> {
+        if self.slots.is_empty() {
+            return Ok(());
+        }
+        if self.sent.len() + self.deadlines.len() < self.len() {
+            return Err(format!("some of {} unconfirmed changes have no timeout", self.len()));
+        }
+        for change in self.iter() {
+            if !change.is_valid() {
+                return Err(format!("an unconfirmed change is in no valid state: {change:?}"));
+            }
+            for token in [change.predecessor, change.next].into_iter().flatten() {
+                if let Some(position) = self.position_of(token)
+                    && let linked = &self.slots[position]
+                    && (linked.data_info_id != change.data_info_id
+                        || linked.register_id != change.register_id)
+                {
+                    return Err(format!(
+                        "{change:?} is linked to another registration: {linked:?}"
+                    ));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Whether the change is still unconfirmed.
@@ -245,12 +369,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_combination_that_no_transition_leads_to_is_reported() {
+        let (mut changes, service) = (UnconfirmedChanges::default(), DataInfoId::new("s", "", "G"));
+        let (token, kind) = (changes.next_token(), ChangeKind::resent(PutState::Withheld));
+        changes.insert(token, &service, RegisterId::new("p"), kind, None);
+        assert!(changes.check_invariants().is_err());
+
+        changes.find(token).unwrap().exposure = Exposure::Earlier;
+        assert_eq!(changes.check_invariants(), Ok(()));
+
+        changes.sent.clear();
+        assert!(changes.check_invariants().is_err());
+    }
+
+    #[test]
     fn only_unconfirmed_changes_have_a_timeout() {
         let (mut changes, service) = (UnconfirmedChanges::default(), DataInfoId::new("s", "", "G"));
         let deadline = |sent_at| Instant(sent_at) + limits::RESEND_AFTER;
         let tokens = [0, 1, 2, 3].map(|sent_at| {
             let token = changes.next_token();
-            changes.insert(token, &service, RegisterId::new("p"), ChangeKind::Put(None), None);
+            let kind = ChangeKind::resent(PutState::Sent);
+            changes.insert(token, &service, RegisterId::new("p"), kind, None);
             changes.end_turn(Instant(sent_at));
             token
         });

@@ -9,20 +9,22 @@ use crate::data::is_overdue_lease;
 
 use super::SessionRegistrations;
 use super::pending::RegistrationAction;
-use super::unconfirmed::ChangeKind;
+use super::unconfirmed::{ChangeKind, PutState};
 
 impl SessionRegistrations {
-    /// Whether an unsent change is newer than the active claim, and has an open connection. Equal values count too,
+    /// Whether a withheld change is newer than the active claim, and has an open connection. Equal values count too,
     /// because the owner may list those of another node.
     #[cold]
     pub(super) fn is_newer_update(&mut self, token: Token) -> bool {
-        let change = self.changes.find(token);
-        let Some(change) = change.filter(|it| it.is_unsent && it.pending.is_some()) else {
+        let Some(change) = self.changes.find(token) else {
             return false;
         };
-        let (Some(claims), ChangeKind::Put(previous)) =
-            (self.ledger.find(&change.data_info_id, &change.register_id), &change.change)
+        let (ChangeKind::Put { previous, state: PutState::Withheld }, Some(_)) =
+            (&change.kind, &change.pending)
         else {
+            return false;
+        };
+        let Some(claims) = self.ledger.find(&change.data_info_id, &change.register_id) else {
             return false;
         };
         let Some(update) = claims.claim_with(token) else {

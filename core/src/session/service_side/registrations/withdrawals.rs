@@ -8,7 +8,7 @@ use crate::session::core_message::CountChange;
 
 use super::SessionRegistrations;
 use super::pending::{PendingResponse, RegistrationAction};
-use super::unconfirmed::ChangeKind;
+use super::unconfirmed::{ChangeKind, RemovalReason};
 
 impl SessionRegistrations {
     /// Withdraws one connection's claim on an id. A claim of another connection takes over in the
@@ -52,12 +52,18 @@ impl SessionRegistrations {
                 successor: None,
             };
             let token = self.changes.next_token();
-            self.send_removal(service, id, removal, Some(pending), actions);
+            self.send_removal(
+                service,
+                id,
+                removal,
+                RemovalReason::Unclaimed,
+                Some(pending),
+                actions,
+            );
             if let Some(change) = self.changes.find(token)
-                && let ChangeKind::Remove(removal) = &mut change.change
+                && let ChangeKind::Remove { removal, .. } = &mut change.kind
             {
-                (change.is_unclaimed, removal.precedence) =
-                    (true, Precedence::unversioned_at(wall_ms));
+                removal.precedence = Precedence::unversioned_at(wall_ms);
             }
         }
     }
