@@ -42,6 +42,8 @@ pub mod gateway;
 // When a silent provider leaves its list.
 mod expiry;
 
+pub mod older_peers;
+
 pub mod limits;
 
 // The crates below this one.

@@ -286,6 +286,7 @@ fn added_in(protocol: u8) -> Json {
         11 => {
             json!({ "links": Layouts::new().with::<NodeMemory>().with::<FailoverRoom>().listed() })
         }
+        12 => json!({}),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

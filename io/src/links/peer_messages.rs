@@ -61,6 +61,7 @@ struct PeerQueues {
 /// backlog can be merged.
 struct PeerOutbox {
     link: u64,
+    protocol: u8,
     messages: SendQueue,
 }
 
@@ -181,6 +182,11 @@ impl PeerMessenger {
     /// The nodes to which links are kept.
     pub fn peer_ids(&self) -> impl Iterator<Item = NodeId> {
         self.peers.keys().copied()
+    }
+
+    /// The protocol of the link that carries the messages to a node, if one is up.
+    pub fn protocol(&self, node: NodeId) -> Option<u8> {
+        Some(self.queues.outboxes.borrow().get(&node)?.protocol)
     }
 
     /// Queues messages. One without a link is dropped, and the caller is notified when the next
@@ -362,7 +368,11 @@ impl LinkObserver for Rc<PeerQueues> {
     fn on_up(&self, link: &LinkInfo) {
         let node = link.hello.identity.node;
         if link.direction == Direction::Out {
-            let outbox = PeerOutbox { link: link.number, messages: SendQueue::default() };
+            let outbox = PeerOutbox {
+                link: link.number,
+                protocol: link.protocol,
+                messages: SendQueue::default(),
+            };
             self.outboxes.borrow_mut().insert(node, outbox);
         }
         let mut inbox = self.inbox.borrow_mut();

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::admission::{AdmissionControl, AdmissionDecision};
+use rollcall_core::cluster::link::ProtocolRange;
 use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::gateway::BoltPrincipals;
 use rollcall_core::gateway::config_store::ConfigListeners;
@@ -290,6 +291,10 @@ impl NodeIo for SimHost<'_> {
             self.world.send(self.node, self.core, to, message);
         }
         self.engine_mut().output.peers = messages;
+    }
+
+    fn link_protocol(&self, _: NodeId) -> Option<u8> {
+        Some(ProtocolRange::SUPPORTED.highest)
     }
 
     fn send_lease(&mut self, node: NodeId, message: &LeaseMessage) -> bool {

@@ -148,6 +148,10 @@ impl NodeIo for CoreIo {
         messenger.map(PeerMessenger::take).unwrap_or_default()
     }
 
+    fn link_protocol(&self, node: NodeId) -> Option<u8> {
+        self.messenger()?.protocol(node)
+    }
+
     fn send_to_peers(&mut self) {
         let messages = &mut self.handler.engine.output.peers;
         match self.links.as_mut().and_then(|it| it.messenger.as_mut()) {
