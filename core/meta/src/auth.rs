@@ -11,6 +11,7 @@
 
 mod admin_role;
 pub mod first_user;
+mod late_logins;
 mod nacos_tokens;
 mod password;
 mod password_queue;
@@ -39,6 +40,7 @@ use rollcall_protocol::sofa::Credentials;
 use rollcall_protocol::sofa::signer::keyed_mac;
 
 pub use admin_role::AdminRole;
+pub use late_logins::{LateLogins, LoginLink};
 pub use nacos_tokens::{NacosTokens, SigningKeyError};
 pub use password::{PasswordCache, PasswordClaim, PasswordHash, PasswordMatch};
 pub use password_queue::{PasswordJob, PasswordQueue};

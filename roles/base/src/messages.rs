@@ -19,6 +19,8 @@ pub use control::{
 
 // The old paths of these types.
 #[doc(hidden)]
+pub use rollcall_core::auth::LoginLink;
+#[doc(hidden)]
 pub use rollcall_core::worker::{ClusterTopology, Ticket, ToCore};
 
 /// A message between two executors.
@@ -83,15 +85,4 @@ pub enum ToControl {
     Request(CoreId, u32, ControlRequest),
     /// Record in a key that provisional logins belong to it.
     LinkLogin(Box<LoginLink>),
-}
-
-/// The finding that the password of provisional logins is a secret of a key.
-#[derive(Debug)]
-pub struct LoginLink {
-    /// The key's name.
-    pub name: String,
-    /// The time of that secret.
-    pub born_ms: u64,
-    /// The id of the password.
-    pub password_id: u64,
 }

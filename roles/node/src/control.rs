@@ -24,6 +24,7 @@ use rollcall_base::log;
 use rollcall_base::messages::ToControl;
 use rollcall_base::process::systemd;
 use rollcall_base::tls::NodeTls;
+use rollcall_core::auth::LoginLink;
 use rollcall_core::cluster::load::LoadSigns;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -46,6 +47,7 @@ use stored_writes::StoredWrites;
 
 pub(crate) use admin_node::initial_facts;
 pub(crate) use cluster_ports::STANDALONE_NODE;
+pub(crate) use logins::LateLoginWatch;
 pub(crate) use pressure::PressureWatch;
 
 /// How often a stopping node checks on its cluster, whose changes do not wake the main loop.
@@ -136,7 +138,12 @@ impl Control {
     }
 
     /// Runs until a signal stops the node, then stops the cores.
-    pub(crate) async fn run(self: &Rc<Self>, wakeup: &mut Wakeup, signals: &mut Signals) {
+    pub(crate) async fn run(
+        self: &Rc<Self>,
+        wakeup: &mut Wakeup,
+        signals: &mut Signals,
+        mut late_logins: LateLoginWatch,
+    ) {
         self.phase.set(NodePhase::Serving);
         rt::spawn(Rc::clone(self).announce_ready());
         rt::spawn(Rc::clone(self).sweep_config_history());
@@ -167,6 +174,7 @@ impl Control {
             self.update_load(now);
             self.check_health(now);
             self.feed_watchdog(now);
+            self.link_logins(late_logins.missing_links(&self.settings, now));
             let stage = stop.as_mut().map(|stop| self.advance_stop(now, stop, drained));
             self.cores.flush();
             match stage {
@@ -198,7 +206,7 @@ impl Control {
         self.cores.receive(|message| match message {
             ToControl::Report(CoreReport::Load(signs)) => load = load.union(signs),
             ToControl::Report(CoreReport::EndOverride(ending)) => endings.push(ending),
-            ToControl::LinkLogin(link) => links.push(link),
+            ToControl::LinkLogin(link) => links.push(*link),
             ToControl::Report(CoreReport::Drained) => drained += 1,
             ToControl::Report(CoreReport::Owner(report)) => events.push(Event::Owner(report)),
             ToControl::Report(CoreReport::Probed(core, links, stored)) => {
@@ -225,10 +233,7 @@ impl Control {
         if let Some(member) = self.member.get() {
             events.into_iter().for_each(|event| member.handle(event));
         }
-        for link in links {
-            let node = Rc::clone(self);
-            rt::spawn(async move { logins::link(&*node, &link).await });
-        }
+        self.link_logins(links);
         for ending in endings {
             let node: Rc<dyn rollcall_admin::AdminNode> = Rc::clone(self) as _;
             rt::spawn(async move { overrides::end(&node, &ending).await });
@@ -241,6 +246,13 @@ impl Control {
             });
         }
         drained
+    }
+
+    fn link_logins(self: &Rc<Self>, links: Vec<LoginLink>) {
+        for link in links {
+            let node = Rc::clone(self);
+            rt::spawn(async move { logins::link(&*node, &link).await });
+        }
     }
 
     fn on_load(&self, signs: LoadSigns) {

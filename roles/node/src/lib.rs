@@ -570,6 +570,7 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
         rt::spawn(release_check::mark_when_joined(Rc::clone(member), config.node.data_dir.clone()));
         member.read_local_log_at_start().await;
     }
+    let late_logins = control::LateLoginWatch::new(access.clone());
     // The admin API is available before clients are served.
     let servers = serve_http(&config, access, &control, http, client_handoff)?;
     let can_serve = match &member {
@@ -581,7 +582,7 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
         for center in config.cluster.data_centers.0 {
             rt::spawn(admin::configure_center(Rc::clone(&control) as _, center));
         }
-        control.run(&mut wakeup, &mut signals).await;
+        control.run(&mut wakeup, &mut signals, late_logins).await;
     }
     for server in servers {
         server.stop(HTTP_SHUTDOWN_TIMEOUT).await;

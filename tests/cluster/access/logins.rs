@@ -1,6 +1,7 @@
 //! Keys that appear, return or are restored under running clients, which never log in a second time.
 
 use std::net::TcpListener;
+use std::time::Instant;
 
 use rollcall_tests::access::{Key, run_access_ok};
 use rollcall_tests::grpc::NacosGrpcClient;
@@ -19,9 +20,12 @@ pub(super) fn add(node: &Rollcall, key: &Key) {
     });
 }
 
-/// Waits until the node has hashed the password, which a login on a busy host may not do.
+/// Waits until the node has hashed the password. Before that, it holds each login for 2 s.
 pub(super) fn early_token(node: &Rollcall, key: &Key) -> String {
-    eventually("the token is provisional", || key.log_in(node).is_some_and(|it| it.contains(':')));
+    eventually("the password is hashed", || {
+        let started = Instant::now();
+        key.log_in(node).is_some_and(|it| it.contains(':')) && started.elapsed().as_secs() < 2
+    });
     key.log_in(node).expect("a token")
 }
 
@@ -89,6 +93,49 @@ fn logins_are_turned_on_under_a_fleet_and_only_a_wrong_password_loses_anything()
             assert!(client.next_notification().is_some());
         }
     }
+}
+
+#[test]
+fn a_login_that_is_answered_before_its_hash_holds_the_key_with_its_password() {
+    let cluster = Cluster::new();
+    let nodes = cluster.start_all_with_nacos();
+    let (busy, other) = (&nodes[0], &nodes[1]);
+    let (shop, wrong) = (user("shop", PASSWORD), user("shop", "wrong"));
+    Key::add(busy, "anonymous", EVERYTHING);
+    let slow_hash = format!("$2a$14${}", ".".repeat(53));
+    let body = json!({"name": "slow", "passwordHash": slow_hash, "may": "nothing"});
+    assert_eq!(
+        http::post(busy.addresses.meta, "/api/access/import", &body.to_string()).status,
+        200
+    );
+    eventually("the user exists", || user("slow", "wrong").log_in(busy).is_none());
+    // Each takes about a second, and provisional logins go last.
+    let guesses = [1, 2, 3, 4, 5].map(|number| {
+        let path = format!("/nacos/v1/auth/login?username=slow&password={number}");
+        let head = format!("POST {path} HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n");
+        http::begin(busy.nacos(), head.as_bytes())
+    });
+    let [mut right, wrong] = std::thread::scope(|scope| {
+        let logins = [&shop, &wrong].map(|key| scope.spawn(|| key.log_in(busy)));
+        logins.map(|login| {
+            let mut client = NacosGrpcClient::connect(other.nacos_grpc());
+            client.token = login.join().expect("a response");
+            client
+        })
+    });
+    assert_eq!(right.register("shop", &json!({"ip": "127.0.0.1", "port": 1}))["resultCode"], 200);
+    drop(guesses);
+
+    add(other, &shop);
+    eventually("the key has the link", || {
+        http::get(other.addresses.meta, "/api/operators").body.contains("aliases")
+    });
+    run_access_ok(other, &["remove-key", "anonymous"]);
+
+    assert_eq!(right.subscribe("shop")["resultCode"], 200);
+    assert_eq!(listed(other, &shop, "shop").len(), 1);
+    let path = format!("/v1/services/shop?accessToken={}", wrong.token.as_ref().expect("a token"));
+    assert_eq!(http::get(other.nacos(), &path).status, 403);
 }
 
 #[test]

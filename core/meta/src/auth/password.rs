@@ -98,7 +98,7 @@ impl PasswordClaim {
         Self { salt: Some(salt), ..Self::new(name, 0, password, Vec::new()) }
     }
 
-    fn provisional_digest(&self) -> [u8; 32] {
+    pub(super) fn provisional_digest(&self) -> [u8; 32] {
         let digest = Sha256::new().chain_update(self.salt.unwrap_or_default());
         digest.chain_update(self.password()).finalize().into()
     }

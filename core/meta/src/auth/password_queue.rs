@@ -78,6 +78,11 @@ impl<Signal: Clone + Default> PasswordQueue<Signal> {
         Some(job.clone())
     }
 
+    /// Whether the claim has a job that has not finished.
+    pub fn contains(&self, claim: &PasswordClaim) -> bool {
+        self.jobs.iter().any(|job| job.claim == *claim)
+    }
+
     /// Removes a finished job.
     pub fn remove(&mut self, claim: &PasswordClaim) {
         self.jobs.retain(|job| job.claim != *claim);

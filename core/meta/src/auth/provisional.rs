@@ -38,7 +38,7 @@ pub(super) fn is_password_id(born_ms: u64) -> bool {
     born_ms >> (8 * ID_BYTES) == 0
 }
 
-fn read_id(bytes: &[u8]) -> u64 {
+pub(super) fn read_id(bytes: &[u8]) -> u64 {
     let bytes = bytes.iter().take(ID_BYTES);
     bytes.fold(0, |id, &byte| id << 8 | u64::from(byte))
 }

@@ -27,6 +27,12 @@ impl KeySecret {
     pub(super) fn is_endless(&self) -> bool {
         self.until_ms == u64::MAX
     }
+
+    /// Whether a client can log in with it. A password id without a hash stands only for the tokens of
+    /// another secret.
+    fn is_credential(&self) -> bool {
+        self.password_hash.is_some() || !is_password_id(self.born_ms)
+    }
 }
 
 /// The state of a key that was imported from Nacos.
@@ -202,10 +208,8 @@ impl AccessKey {
 
     /// Whether it accepts a secret or password that `other` has never had.
     pub fn has_secret_beyond(&self, other: &Self, now_ms: u64) -> bool {
-        // A password id without a hash stands only for the tokens of another secret.
-        let is_credential =
-            |it: &KeySecret| it.password_hash.is_some() || !is_password_id(it.born_ms);
-        self.secrets(now_ms).filter(is_credential).any(|it| !other.has_secret(it.born_ms, 0))
+        let mut credentials = self.secrets(now_ms).filter(KeySecret::is_credential);
+        credentials.any(|it| !other.has_secret(it.born_ms, 0))
     }
 
     /// The times of the valid secrets that were generated, and not chosen.
@@ -257,7 +261,7 @@ impl AccessKey {
             .map(|it| KeySecret { until_ms: it.until_ms.min(until_ms), ..it })
             .filter(|it| now_ms < it.until_ms)
             .collect();
-        if previous.len() > limits::PREVIOUS_SECRETS_MAX {
+        if previous.iter().filter(|it| it.is_credential()).count() > limits::PREVIOUS_SECRETS_MAX {
             return Err(TooManySecrets);
         }
         self.previous = previous;

@@ -54,6 +54,11 @@ pub const NACOS_TOKEN_BYTES_MAX: usize = 4 << 10;
 pub const PROVISIONAL_TOKEN_REFRESH: Duration = Duration::from_secs(60);
 /// How long a provisional login waits for bcrypt. SDKs give up after 3 s.
 pub const PROVISIONAL_WAIT_MAX: Duration = Duration::from_secs(2);
+/// Maximum number of passwords whose provisional logins a node has answered before their hash, and
+/// remembers until their key exists. The oldest makes room for another.
+pub const LATE_LOGINS_MAX: usize = 1_024;
+/// How often a node looks for the keys of those passwords while no key changes.
+pub const LATE_LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of separate delays that the provisional logins of one address can have.
 pub const PROVISIONAL_THROTTLE_GROUPS: u8 = 32;
 /// How long provisional tokens work after their login was linked to a key.

@@ -5,19 +5,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rollcall_core::auth::{PasswordClaim, PasswordHash, PasswordMatch};
+use rollcall_core::auth::{AccessKey, LoginLink, PasswordClaim, PasswordHash, PasswordMatch};
+use rollcall_core::cluster::link::Secret;
 use rollcall_core::gateway::{
     Attempt, ConnectionIdentity, Credential, EstablishedKeys, Guard, Principal, Protocol, Refusal,
     RefusalKind, RefusalLimiter, Throttle, Verdict,
 };
 use rollcall_core::limits;
+use rollcall_core::meta::MetaState;
 use rollcall_core::protocol::nacos::credentials::is_nacos_token;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::Preparation;
 
 use super::delay_filter::DelayFilter;
 use super::nacos_tokens;
-use super::passwords::{self, PasswordChecker};
+use super::passwords::{self, PasswordChecker, ProvisionalId};
 use crate::config::redaction::redact;
 
 /// The most characters of a refusal's message that are logged. It may quote the request.
@@ -128,12 +130,17 @@ impl NodeGuard {
                 let claim = keys
                     .provisional_claim(name, given)
                     .filter(|it| self.delay(address, it).is_zero())?;
-                let hash = self.passwords.provisional_hash(&claim);
-                if hash.is_none() {
+                let id = self.passwords.provisional_id(&claim, keys);
+                if !matches!(id, ProvisionalId::OfPassword(_)) {
                     // The result shows that no other client uses this password, even if it is never hashed.
                     self.judge(address, &Attempt::of_password(&claim, false));
                 }
-                Some(Principal::key(name, keys.password_id(&hash?)?))
+                match id {
+                    ProvisionalId::OfPassword(id) | ProvisionalId::Temporary(id) => {
+                        Some(Principal::key(name, id))
+                    }
+                    ProvisionalId::NeverHashed => None,
+                }
             }
             _ => None,
         }
@@ -142,6 +149,12 @@ impl NodeGuard {
     /// The hash of a provisional login that this node has seen, with a rate limit.
     pub fn hash_to_link(&self, claim: &PasswordClaim) -> Option<PasswordHash> {
         self.passwords.hash_to_link(claim)
+    }
+
+    /// The links that the keys lack for the logins that this node has answered before their hash.
+    pub fn late_login_links(&self, root: &Secret, state: &MetaState) -> Vec<LoginLink> {
+        let (find_key, now) = (|name: &str| AccessKey::find(state, name), Clock::now());
+        lock(&self.passwords.late_logins).missing_links(root, find_key, now.monotonic, now.wall_ms)
     }
 
     /// Returns the time of the secret that a chosen password stands for, or `None` if it is wrong.
@@ -299,8 +312,7 @@ mod tests {
     use std::sync::mpsc;
     use std::thread;
 
-    use rollcall_core::auth::{AccessKey, AdminRole};
-    use rollcall_core::cluster::link::Secret;
+    use rollcall_core::auth::AdminRole;
 
     use super::*;
 

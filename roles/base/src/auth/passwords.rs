@@ -12,12 +12,14 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use rollcall_core::auth::{
-    PasswordCache, PasswordClaim, PasswordHash, PasswordJob, PasswordMatch, PasswordQueue,
+    AccessKeys, LateLogins, PasswordCache, PasswordClaim, PasswordHash, PasswordJob, PasswordMatch,
+    PasswordQueue,
 };
 use rollcall_core::gateway::Attempt;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
+use rollcall_io::host;
 use rollcall_io::http::Preparation;
 
 use super::node_guard::lock;
@@ -82,10 +84,19 @@ pub fn matches_hash(password: &[u8], hash: &PasswordHash) -> bool {
     bcrypt::verify(password, hash.reveal()).unwrap_or(false)
 }
 
+/// What identifies the password of a provisional login.
+pub(super) enum ProvisionalId {
+    OfPassword(u64),
+    Temporary(u64),
+    /// The queue had no room for the password.
+    NeverHashed,
+}
+
 /// The state that the password threads share with the cores.
 #[derive(Debug, Default)]
 pub(super) struct PasswordChecker {
     pub(super) cache: Mutex<PasswordCache>,
+    pub(super) late_logins: Mutex<LateLogins>,
     queue: Mutex<PasswordQueue<JobSignal>>,
     has_jobs: Condvar,
 }
@@ -114,6 +125,23 @@ impl PasswordChecker {
                 Some(hash)
             })
         })
+    }
+
+    /// The id for a provisional login: that of its password, or a temporary one while it waits for bcrypt.
+    pub(super) fn provisional_id(&self, claim: &PasswordClaim, keys: &AccessKeys) -> ProvisionalId {
+        let of_password = || keys.password_id(&self.provisional_hash(claim)?);
+        if let Some(id) = of_password() {
+            return ProvisionalId::OfPassword(id);
+        }
+        // A job cannot finish while this lock is held, so a temporary id always gets its hash.
+        let mut late_logins = lock(&self.late_logins);
+        if let Some(id) = of_password() {
+            ProvisionalId::OfPassword(id)
+        } else if lock(&self.queue).contains(claim) {
+            ProvisionalId::Temporary(late_logins.temporary_id(claim, host::random_bytes()))
+        } else {
+            ProvisionalId::NeverHashed
+        }
     }
 
     /// Like [`Self::provisional_hash`], with the node's rate limit for links.
@@ -145,7 +173,8 @@ impl PasswordChecker {
             // A provisional password matches nothing, so it counts as a guess below. That limits the
             // tokens that a client can collect for a later key.
             if let Some(hash) = claim.salt.and_then(|salt| hash_password(claim.password(), salt)) {
-                lock(&self.cache).insert_provisional(&claim, hash);
+                lock(&self.cache).insert_provisional(&claim, hash.clone());
+                lock(&self.late_logins).on_hashed(&claim, hash);
             }
             while let PasswordMatch::Unknown(hash) = self.find(&claim) {
                 let is_right = matches_hash(claim.password(), &hash);

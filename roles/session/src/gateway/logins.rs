@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_base::messages::{LoginLink, ToControl};
-use rollcall_core::auth::AccessKeys;
+use rollcall_base::messages::ToControl;
+use rollcall_core::auth::{AccessKeys, LoginLink};
 use rollcall_core::gateway::{Credential, Guard, Principal, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::credentials::{OPEN_TOKEN, PresentedCredentials};

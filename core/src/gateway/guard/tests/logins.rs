@@ -1,7 +1,8 @@
 //! Logins from before their key, and keys that are created again or restored.
 
 use super::*;
-use crate::auth::{PasswordHash, password_id};
+use crate::auth::{LateLogins, PasswordHash, password_id};
+use crate::limits;
 
 fn hash(salt: &str, password: &str) -> PasswordHash {
     PasswordHash::parse(&format!("$2b$10${}{}", salt.repeat(22), password.repeat(31)))
@@ -48,6 +49,42 @@ fn grant_of(guard: &Guard, token: &str) -> Option<Grant> {
 fn outcome(before: &Guard, token: &str, key: AccessKey) -> [bool; 2] {
     let (grant, after) = (grant_of(before, token).expect("allowed"), guard(&[("a", key)]));
     [after.still_allows(&grant), grant_of(&after, token).is_some()]
+}
+
+#[test]
+fn a_late_login_is_linked_only_to_the_key_with_its_password() {
+    let (open, mut logins) = (guard(&[]), LateLogins::default());
+    let claim = open.keys().provisional_claim("a", "p").expect("a possible password");
+    let id = logins.temporary_id(&claim, [7; 8]);
+    assert_eq!(logins.temporary_id(&claim, [8; 8]), id);
+    let token = open.keys().issue_provisional_token("a", id, NOW_MS).expect("a root secret");
+    let links = |logins: &mut LateLogins, key: &AccessKey, intervals: u32| {
+        let now = crate::machine::Instant::default() + limits::LOGIN_LINK_INTERVAL * intervals;
+        logins.missing_links(&root(), |_| Some(key.clone()), now, NOW_MS)
+    };
+    let mut key = created("p");
+
+    assert_eq!(links(&mut logins, &key, 0), [], "the hash is not known yet");
+    logins.on_hashed(&claim, hash("s", "p"));
+    assert_eq!(links(&mut logins, &created("q"), 0), []);
+    let first = links(&mut logins, &key, 0);
+    assert_eq!(links(&mut logins, &key, 0), [], "the commit is in progress");
+    assert_eq!(links(&mut logins, &key, 1), first, "the commit has failed");
+
+    assert_eq!(outcome(&open, &token, key.clone()), [false, false]);
+    assert!(key.link_login(first[0].born_ms, first[0].password_id, NOW_MS));
+    assert_eq!(outcome(&open, &token, key.clone()), [true, true]);
+    assert_eq!(links(&mut logins, &key, 2), []);
+}
+
+#[test]
+fn linked_logins_leave_room_for_a_rotation() {
+    let mut key = created("p");
+    for id in 1..=5 {
+        assert!(key.link_login(key.born_ms, id, NOW_MS));
+    }
+
+    assert!(key.rotate(Some(hash("s", "q")), NOW_MS, NOW_MS + 1_000).is_ok());
 }
 
 #[test]
