@@ -465,6 +465,7 @@ impl Lease {
         }
         // A renewal counts whatever the clocks show.
         if now - offer.silence > self.renewed_at {
+            self.is_sent_away &= self.is_extended;
             (self.renewed_at, self.is_extended) = (now - offer.silence, offer.is_deadline_final());
         }
         self.is_overdue &= is_late;

@@ -1,7 +1,9 @@
 //! Tests of forwarding, handovers and copies among three nodes.
 
 use super::*;
+use crate::gateway::leases::message::{CallId, LeaseOffer};
 use crate::history::Cause;
+use crate::model::names::NodeCore;
 
 /// A cluster with one provider, and the provider's home.
 fn with_provider() -> (TestCluster, NodeId) {
@@ -134,7 +136,7 @@ fn a_node_that_has_just_started_does_not_extend_an_older_lease() {
     cluster.wait(1_000);
     let mut offers = Vec::new();
     let (young, core) = (Instant(1_000_000_000), cluster.connections.first().expect("one").0);
-    let me = crate::model::names::NodeCore { node: home, ..core };
+    let me = NodeCore { node: home, ..core };
     cluster.start(home);
     let holder = cluster.machines.get_mut(&core).expect("it runs");
     holder.handle_timeout(cluster.now, &mut offers);
@@ -660,4 +662,32 @@ fn a_series_of_handovers_restarts_the_timers_of_a_dead_instance_only_once() {
         states.dedup();
         assert_eq!(states, [ADDRESS, UNHEALTHY, ""], "every {period_s} s from {first_s} s");
     }
+}
+
+#[test]
+fn an_instance_that_was_renewed_after_a_request_to_move_turns_unhealthy() {
+    let mut cluster = TestCluster::new(2);
+    cluster.send(1, register(ADDRESS));
+    let home = cluster.holder();
+    cluster.wait(10_000);
+    cluster.broadcast(|_| LeaseEvent::Stalled);
+    cluster.broadcast(|_| LeaseEvent::AskedToMove);
+    cluster.wait(11_000);
+    cluster.send(home.0, beat(ADDRESS, LIGHT));
+    cluster.wait(1_000);
+
+    let (at, _) = *cluster.connections.first().expect("one");
+    let request = register(ADDRESS);
+    let (key, LeaseAction::Put(terms)) = (LeaseKey::new(&request, None), request.action) else {
+        panic!("no registration");
+    };
+    let (holder, stamp) = (caller(None), cluster.now.wall_ms);
+    let mut offer = LeaseOffer { key, holder, terms, stamp, silence: Duration::ZERO };
+    offer.mark_deadline_final();
+    let call = CallId { from: NodeCore { node: NodeId(3 - home.0), ..at }, number: 0 };
+    let message = LeaseMessage { call, content: LeaseContent::Offer(offer) };
+    cluster.handle(at, LeaseEvent::Message(Box::new(message)));
+    cluster.wait(15_000);
+
+    assert_eq!(cluster.texts(), [UNHEALTHY]);
 }
