@@ -142,6 +142,11 @@ impl Homes {
             .map(|it| it.node)
     }
 
+    /// Whether a node is one of [`Self::peers`].
+    pub(crate) fn has_peer(&self, node: NodeId) -> bool {
+        self.peers().any(|peer| peer == node)
+    }
+
     /// The reachable nodes that `other` does not reach in the same incarnation.
     pub(crate) fn missing_in<'a>(
         &'a self,

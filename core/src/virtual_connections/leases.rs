@@ -114,6 +114,11 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.leases.connections.keys()
     }
 
+    /// See [`Leases::check_invariants`].
+    pub fn check_lease_invariants(&self) -> Result<(), String> {
+        self.leases.machine.check_invariants()
+    }
+
     pub(super) fn end_denied_leases(&mut self) {
         let guard = self.options.guard.clone();
         self.run_leases(|machine, out| {

@@ -216,6 +216,9 @@ impl SimWorld {
             state.wake_by(state.disk.completes_at().unwrap_or(NEVER));
         });
         self.note_results_handled(node, core);
+        if let Err(what) = self.core(node, core).gateway.table.check_lease_invariants() {
+            self.report(format!("n{}: {what}", node + 1));
+        }
         true
     }
 

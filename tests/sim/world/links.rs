@@ -265,8 +265,7 @@ impl SimWorld {
     ) -> bool {
         let link = self.links.get(from, core, node_index(to));
         let is_up = link.is_up() && link.target.is_some_and(|(id, _)| id == to);
-        let is_dropped = self.omitted == Some(OmittedRule::LeasesOffered)
-            && format!("{message:?}").contains("Offer(");
+        let is_dropped = self.omitted == Some(OmittedRule::LeasesOffered) && message.is_offer();
         if is_up && !is_dropped {
             let item = InFlight {
                 arrives_at: self.later(60),

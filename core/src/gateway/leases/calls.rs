@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::gateway::{Refusal, RefusalKind};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::NodeId;
@@ -76,6 +77,11 @@ impl Calls {
         self.offers
     }
 
+    pub(super) fn has_offer_of(&self, lease: &LeaseKey) -> bool {
+        let mut calls = self.by_number.values().map(|(_, call)| &**call);
+        calls.any(|call| matches!(call, Call::Offer { key, .. } if key == lease))
+    }
+
     /// Adds a call, and returns its number.
     pub(super) fn insert(&mut self, deadline: Instant, call: Call) -> u64 {
         self.last_number = self.last_number.wrapping_add(1);
@@ -109,4 +115,10 @@ impl Calls {
         let &(_, number) = self.deadlines.first().filter(|(at, _)| *at <= now)?;
         Some((number, self.take(number)?))
     }
+}
+
+pub(super) fn too_many_requests() -> Refusal {
+    let limit = limits::LEASE_CALLS_MAX;
+    let reason = format!("too many registrations in progress on one core: limit is {limit}; retry");
+    Refusal::new(RefusalKind::Busy, reason)
 }

@@ -21,6 +21,11 @@ pub struct LeaseClient {
 }
 
 impl LeaseClient {
+    /// The instance or provider that it keeps alive.
+    pub fn subject(&self) -> &LeaseSubject {
+        &self.subject
+    }
+
     /// Whether it uses the `/v1` API.
     pub(crate) fn is_provider(&self) -> bool {
         matches!(self.subject, LeaseSubject::Provider { .. })

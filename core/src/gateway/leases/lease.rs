@@ -1,252 +1,293 @@
-//! The state of one lease on one node, and what is due for it next.
+//! The life of a lease on one node: its states, and the transitions between them.
+//!
+//! A lease begins as a `Copy`, when a client registers it or another node offers it. Its [`Publication`] then changes as follows.
+//! *Pending* stands for `Registering` or `Publishing`, and *published* for all states but `Copy` and `AwaitingPartner`.
+//!
+//! | From | Event | To | Method |
+//! |---|---|---|---|
+//! | any | The client registers, unless that only renews the lease | `Registering` | `on_publish` |
+//! | `Copy`, `AwaitingPartner` | A heartbeat arrives | `Publishing` | `on_publish` |
+//! | `Copy` | This node ranks first | `Publishing` | `on_deadline`, `on_publish` |
+//! | `Copy` | The same after a change of the nodes, if the lease has copies and a partner | `AwaitingPartner` | `move_to` |
+//! | `AwaitingPartner` | The partner responds or times out, or the placement changes | `Copy` | `stop_awaiting_partner` |
+//! | published, not `Registering` | The health, text or login changes, or a handover to this node begins | `Publishing` | `on_publish` |
+//! | pending | The session stores it | `Confirmed`, `Unconfirmed` | `on_stored` |
+//! | `Registering` | The registration exceeds a limit | the state before it | `roll_back` |
+//! | published, not `Registering` | The home has published it | `Copy` | `on_handed_over` |
+//!
+//! Its timers run in all states but `Registering`. They have a [`Health`] and an [`Extension`]:
+//!
+//! | From | Event | To | Method |
+//! |---|---|---|---|
+//! | any | The client renews at this node | `Healthy`, `Unused` | `renew` |
+//! | any | An offer reports a later renewal | the sender's extension; `Healthy` if the renewal is recent | `on_remote_renewal` |
+//! | `Healthy`, `Unused` | The deadline passes after the loss of a node | `Used`, and the timers restart | `extend_once` |
+//! | `Used` | The node has sent its clients away since the last renewal | `UsedAndSentAway` | `on_sent_away` |
+//! | `Healthy` | A published Nacos instance has no heartbeat in time | `Overdue` | `on_deadline` |
+//!
+//! The lease ends when:
+//! - its client deregisters, here or at the partner, or registers the address in another cluster;
+//! - its TTL passes, or it would turn `Overdue` although its client renews at another node (`on_deadline`);
+//! - the session refuses it, its connection is closed, or its holder loses the permission;
+//! - it is a copy that no node needs, or its node was removed from the cluster or would take over while stopping.
+//!
+//! [`text`] decides which text wins if nodes disagree, and [`sharing`] when the lease is offered to another node.
+//! [`invariants`] lists what holds between two events.
+
+mod invariants;
+mod sharing;
+mod text;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::gateway::Caller;
-use crate::gateway::homes::{HomeCandidate, Placement};
+use crate::gateway::homes::Placement;
+use crate::history::Cause;
 use crate::limits;
 use crate::machine::Instant;
-use crate::model::names::{Incarnation, NodeId, OwnerTag};
+use crate::model::names::OwnerTag;
 use crate::model::traffic::ClientTraffic;
-use crate::protocol::nacos::Instance;
 
-use super::message::{LeaseOffer, OfferOutcome};
+use super::message::LeaseOffer;
 use super::request::LeaseTerms;
+use sharing::Sharing;
+use text::Dispute;
+
+pub(super) use sharing::SharedState;
+pub(super) use text::Freshness;
 
 /// Whether this node publishes a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Publication {
     /// It does not. It keeps the lease in case it becomes the home.
     Copy,
-    /// The publish with this number awaits its result.
-    Pending(u64),
+    /// A copy that is published when its partner has responded. The partner may know of a
+    /// deregistration that this node has missed.
+    AwaitingPartner,
+    /// The publish with this number awaits its result. So does the client, which cannot renew meanwhile.
+    Registering(u64),
+    /// The publish with this number awaits its result, and no client does.
+    Publishing(u64),
     /// The session has the registration, but no owner has confirmed it.
     Unconfirmed,
     Confirmed,
 }
 
-/// A state of a lease that another node is known to have.
+impl Publication {
+    /// The number of the publish whose result decides the next state.
+    pub(super) fn pending_number(self) -> Option<u64> {
+        match self {
+            Self::Registering(number) | Self::Publishing(number) => Some(number),
+            Self::Copy | Self::AwaitingPartner | Self::Unconfirmed | Self::Confirmed => None,
+        }
+    }
+}
+
+/// How a lease is published. Only a Nacos instance can be overdue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SharedState {
-    with: (NodeId, Incarnation),
-    stamp: u64,
+enum Health {
+    Healthy,
+    /// Its heartbeat is late, so it is listed as unhealthy.
+    Overdue,
 }
 
-impl SharedState {
-    pub(super) fn new(partner: HomeCandidate, stamp: u64) -> Self {
-        let with = (partner.node, partner.incarnation);
-        Self { with, stamp }
-    }
-}
-
-/// The progress of passing a lease to its partner node.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Sharing {
-    pub(super) shared: Option<SharedState>,
-    pub(super) is_in_flight: bool,
-    /// The number of consecutive offers that did not settle the lease.
-    attempts: u32,
-    retry_at: Instant,
-}
-
-impl Sharing {
-    /// Delays the next offer, twice as long each time.
-    fn back_off(&mut self, now: Instant, delay_max: Duration) {
-        let delay = limits::LEASE_OFFER_RETRY_MIN * (1 << self.attempts.min(16));
-        self.retry_at = now + delay.min(delay_max);
-        self.attempts = self.attempts.saturating_add(1);
-    }
-
-    pub(super) fn postpone(&mut self, until: Instant) {
-        (self.is_in_flight, self.retry_at) = (false, until);
-    }
-
-    pub(super) fn reset_backoff(&mut self) {
-        (self.attempts, self.retry_at) = (0, Instant::default());
-    }
-}
-
-/// Whether the client may have changed the text of a lease on the other side of a partition.
+/// Between two renewals, the timers may restart once, because a renewal may have gone to a node that has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Freshness {
-    Current,
-    /// This node has been cut off, and has sent the client on.
-    SentOn,
-    /// The cluster has also gone on without this node. Any other node's text is the later one.
-    Outdated,
+enum Extension {
+    Unused,
+    /// The timers were restarted, or have run out on another node.
+    Used,
+    /// The same, and this node had sent its clients away. The time of the restart would hide that.
+    UsedAndSentAway,
 }
 
-impl Freshness {
-    /// `is_final` if the client repeats that registration at no other node.
-    pub(super) fn after_registration(is_final: bool) -> Self {
-        if is_final { Self::Current } else { Self::SentOn }
-    }
+/// Why this node has a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    /// Another node has offered it, or has taken it over.
+    Offer,
+    /// The client has sent a request to this node since then.
+    Request,
 }
 
-/// A doubt about the text of a lease.
-#[derive(Debug, Default)]
-pub(super) struct Dispute {
-    /// The other text, if this node has seen one.
-    rival: Option<Arc<str>>,
-    /// How often the client was asked to register again.
-    asked: u8,
+/// Where the client of a silent lease is expected to renew.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Renewals {
+    Here,
+    /// This node is not the home, or has sent the client away.
+    Elsewhere,
+}
+
+/// What a deadline leads to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Wait,
+    Publish,
+    Remove,
 }
 
 /// A state of a lease that a registration has replaced. The session keeps it if it refuses that registration.
 #[derive(Debug)]
-pub(super) struct ReplacedState {
+struct ReplacedState {
     terms: LeaseTerms,
     stamp: u64,
     registered_stamp: u64,
     publication: Publication,
-    is_overdue: bool,
+    health: Health,
 }
 
 #[derive(Debug)]
 pub(super) struct Lease {
     pub(super) holder: Caller,
     pub(super) terms: LeaseTerms,
-    /// Orders the states of this lease across nodes. It follows the wall clocks, and never goes back.
+    pub(super) placement: Placement,
+    /// The requests that this node has carried out.
+    pub(super) traffic: ClientTraffic,
+
+    publication: Publication,
+    /// The states before the pending registrations, oldest first.
+    replaced: VecDeque<ReplacedState>,
+    origin: Origin,
+    /// The number of renewals since the lease was last published or checked.
+    unchecked_renewals: u8,
+
+    /// The timers count from here: the last renewal, or their restart.
+    renewed_at: Instant,
+    health: Health,
+    extension: Extension,
+
+    /// Orders the states of this lease across nodes. It follows the wall clocks, and each request raises it.
     pub(super) stamp: u64,
     /// The stamp of the last registration or offer. A heartbeat does not undo a deregistration.
     pub(super) registered_stamp: u64,
     pub(super) freshness: Freshness,
-    /// When this node began to accept its registrations while it was cut off.
-    pub(super) accepted_since: Option<Instant>,
-    pub(super) renewed_at: Instant,
-    /// The renewal is overdue, so the lease is published as unhealthy.
-    pub(super) is_overdue: bool,
-    /// The timers were restarted since the last renewal, or have run out on another node.
-    pub(super) is_extended: bool,
-    /// The node has sent its clients away since the last renewal. Set when a deadline is due.
-    pub(super) is_sent_away: bool,
-    /// The client has sent a request to this node. Otherwise the lease comes from an offer.
-    pub(super) has_request: bool,
-    /// The client waits for the result of its registration, and cannot renew meanwhile.
-    pub(super) is_awaited: bool,
-    /// The node that has forwarded the registration was asked to repeat it.
-    pub(super) awaits_repeat: bool,
     /// Another node may have a different text. Heartbeats raise the stamps of both, so only the
     /// client can tell which is right.
-    pub(super) dispute: Option<Box<Dispute>>,
-    pub(super) publication: Publication,
-    /// The states before the pending registrations, oldest first.
-    pub(super) replaced: VecDeque<ReplacedState>,
-    /// The number of renewals since the lease was last published or checked.
-    pub(super) unchecked_renewals: u8,
+    dispute: Option<Box<Dispute>>,
+    /// The node that has forwarded the registration was asked to repeat it. Only a registration ends this.
+    awaits_repeat: bool,
+    /// When this node began to accept its registrations while it was cut off.
+    accepted_since: Option<Instant>,
+
+    sharing: Sharing,
     /// Until then, offers count as repeats of the one that made this home publish the lease.
-    pub(super) handover_until: Instant,
-    /// This copy waits for its partner's response before it is published. The partner may know of a
-    /// deregistration that this node has missed.
-    pub(super) awaits_partner: bool,
-    pub(super) placement: Placement,
-    pub(super) sharing: Sharing,
-    /// The requests that this node has carried out.
-    pub(super) traffic: ClientTraffic,
+    handover_until: Instant,
 }
 
 impl Lease {
     /// A lease that is not published yet.
-    pub(super) fn new(holder: Caller, terms: LeaseTerms, placement: Placement) -> Self {
+    pub(super) fn new(holder: Caller, terms: LeaseTerms, placement: Placement, stamp: u64) -> Self {
         Self {
             holder,
             terms,
-            stamp: 0,
-            registered_stamp: 0,
-            freshness: Freshness::Current,
-            accepted_since: None,
-            renewed_at: Instant::default(),
-            is_overdue: false,
-            is_extended: false,
-            is_sent_away: false,
-            has_request: false,
-            is_awaited: false,
-            awaits_repeat: false,
-            dispute: None,
+            placement,
+            traffic: ClientTraffic::default(),
             publication: Publication::Copy,
             replaced: VecDeque::new(),
+            origin: Origin::Offer,
             unchecked_renewals: 0,
-            handover_until: Instant::default(),
-            awaits_partner: false,
-            placement,
+            renewed_at: Instant::default(),
+            health: Health::Healthy,
+            extension: Extension::Unused,
+            stamp,
+            registered_stamp: 0,
+            freshness: Freshness::Current,
+            dispute: None,
+            awaits_repeat: false,
+            accepted_since: None,
             sharing: Sharing::default(),
-            traffic: ClientTraffic::default(),
+            handover_until: Instant::default(),
         }
     }
 
-    pub(super) fn is_copy(&self) -> bool {
-        self.publication == Publication::Copy
+    pub(super) fn publication(&self) -> Publication {
+        self.publication
     }
 
+    pub(super) fn is_copy(&self) -> bool {
+        matches!(self.publication, Publication::Copy | Publication::AwaitingPartner)
+    }
+
+    pub(super) fn is_registering(&self) -> bool {
+        matches!(self.publication, Publication::Registering(_))
+    }
+
+    /// Whether this node publishes a lease whose home is another node.
+    pub(super) fn is_misplaced(&self) -> bool {
+        !self.is_copy() && !self.placement.is_home
+    }
+
+    pub(super) fn is_overdue(&self) -> bool {
+        self.health == Health::Overdue
+    }
+
+    pub(super) fn renewed_at(&self) -> Instant {
+        self.renewed_at
+    }
+
+    /// The text that subscribers see.
+    pub(super) fn visible_text(&self) -> Arc<str> {
+        match self.health {
+            Health::Healthy => Arc::clone(&self.terms.text),
+            Health::Overdue => self.terms.unhealthy_text(),
+        }
+    }
+
+    /// The cause of its removal if the partner reports a deregistration.
+    pub(super) fn cause_of_reported_end(&self) -> Cause {
+        match self.origin {
+            Origin::Request => Cause::Deregistered,
+            // It may have been published long after its end. A second deregistration would be
+            // dated at that publish, and would end a later registration of the client.
+            Origin::Offer => Cause::Moved,
+        }
+    }
+}
+
+// The client's requests.
+impl Lease {
     /// Whether a registration only renews this lease, as that of a provider does if it repeats the value and the TTL.
     pub(super) fn is_renewed_by(&self, terms: &LeaseTerms, caller: &Caller) -> bool {
-        terms.unhealthy_after.is_none()
+        !terms.has_health()
             && self.publication == Publication::Confirmed
             && self.terms == *terms
             && !self.awaits_repeat
             && self.holder.login == caller.login
     }
 
-    /// Remembers the state that a registration is about to replace.
-    pub(super) fn save_state(&mut self) {
-        let Self { stamp, registered_stamp, publication, is_overdue, .. } = *self;
-        let state = ReplacedState {
-            terms: self.terms.clone(),
-            stamp,
-            registered_stamp,
-            publication,
-            is_overdue,
+    /// Takes the caller and the terms of a registration.
+    pub(super) fn register(&mut self, now: Instant, holder: Caller, terms: LeaseTerms, stamp: u64) {
+        (self.holder, self.terms) = (holder, terms);
+        (self.dispute, self.awaits_repeat) = (None, false);
+        self.renew(now, stamp);
+        self.registered_stamp = self.stamp;
+    }
+
+    /// Restarts the timers for a request with this stamp.
+    pub(super) fn renew(&mut self, now: Instant, stamp: u64) {
+        self.stamp = stamp.max(self.stamp.saturating_add(1));
+        (self.renewed_at, self.origin) = (now, Origin::Request);
+        (self.health, self.extension) = (Health::Healthy, Extension::Unused);
+    }
+
+    /// Counts a renewal that publishes nothing. Returns true if a check is due.
+    pub(super) fn count_unchecked_renewal(&mut self) -> bool {
+        self.unchecked_renewals = (self.unchecked_renewals + 1) % limits::LEASE_RENEWALS_PER_CHECK;
+        self.unchecked_renewals == 0
+    }
+
+    /// Returns whether a node that is cut off accepts a registration. Each one postpones the client's next heartbeat,
+    /// so an unbroken series would let the lease expire on the other nodes.
+    pub(super) fn try_accept_alone(&mut self, now: Instant) -> bool {
+        let interval = Duration::from_millis(self.terms.interval_ms.into());
+        let since = match self.accepted_since {
+            Some(since) if now.since(since) < 2 * interval => since,
+            _ => now,
         };
-        // Bounded by `LEASE_CALLS_MAX`: one for each pending publish.
-        self.replaced.push_back(state);
-    }
-
-    /// Records that the session has stored the latest publish.
-    pub(super) fn on_stored(&mut self, now: Instant, publication: Publication) {
-        (self.publication, self.replaced) = (publication, VecDeque::new());
-        if std::mem::take(&mut self.is_awaited) {
-            self.renewed_at = now;
-        }
-    }
-
-    /// Records the result of a publish that a later one has replaced. It is `None` for a refusal.
-    pub(super) fn on_replaced_result(&mut self, number: u64, result: Option<Publication>) {
-        let pending = Publication::Pending(number);
-        let Some(index) = self.replaced.iter().position(|it| it.publication == pending) else {
-            return;
-        };
-        match result {
-            Some(publication) => {
-                self.replaced[index].publication = publication;
-                self.replaced.drain(..index);
-            }
-            None => drop(self.replaced.remove(index)),
-        }
-    }
-
-    /// Returns to the state before the latest registration. Returns false if there is none.
-    pub(super) fn roll_back(&mut self, now: Instant) -> bool {
-        let Some(state) = self.replaced.pop_back() else {
-            return false;
-        };
-        (self.terms, self.is_overdue) = (state.terms, state.is_overdue);
-        // The earlier text must not outrank what other nodes have received since.
-        (self.stamp, self.registered_stamp) = (state.stamp, state.registered_stamp);
-        self.publication = state.publication;
-        self.is_awaited = matches!(state.publication, Publication::Pending(_));
-        // The request still counts as a renewal, also for the copy.
-        (self.renewed_at, self.sharing.shared) = (now, None);
-        true
-    }
-
-    /// The stamp of this lease's registration, if that has another text and is clearly later than `stamp`.
-    pub(super) fn later_change(&self, terms: &LeaseTerms, stamp: u64) -> Option<u64> {
-        /// Closer writes take effect as they arrive, so that concurrent ones need no repeats.
-        const CONCURRENT_MS_MAX: u64 = 100;
-        let is_later = self.registered_stamp.saturating_sub(stamp) > CONCURRENT_MS_MAX;
-        (is_later && self.terms.text != terms.text).then_some(self.registered_stamp)
+        self.accepted_since = if now.since(since) <= interval / 2 { Some(since) } else { None };
+        self.accepted_since.is_some()
     }
 
     /// Lets the credentials of a heartbeat stand behind a lease without an owner. Returns true if it
@@ -264,14 +305,154 @@ impl Lease {
 
     /// Whether the login that stands behind this lease is that of `owner`.
     pub(super) fn has_login_of(&self, owner: Option<OwnerTag>) -> bool {
-        self.holder.login.as_ref().is_some_and(|it| Some(it.owner_tag()) == owner)
+        self.holder.login.as_ref().is_some_and(|login| Some(login.owner_tag()) == owner)
+    }
+}
+
+// The transitions of `Publication`.
+impl Lease {
+    /// Remembers the state that a registration is about to replace.
+    pub(super) fn save_state(&mut self) {
+        let Self { stamp, registered_stamp, publication, health, .. } = *self;
+        let state = ReplacedState {
+            terms: self.terms.clone(),
+            stamp,
+            registered_stamp,
+            publication,
+            health,
+        };
+        // Bounded by `LEASE_CALLS_MAX`: one for each pending publish.
+        self.replaced.push_back(state);
     }
 
-    /// Restarts the timers for a request with this stamp.
-    pub(super) fn renew(&mut self, now: Instant, stamp: u64) {
-        self.stamp = stamp.max(self.stamp.saturating_add(1));
-        (self.renewed_at, self.has_request) = (now, true);
-        (self.is_overdue, self.is_extended) = (false, false);
+    /// Gives up the states to which a refused registration would return.
+    pub(super) fn forget_saved_states(&mut self) {
+        self.replaced = VecDeque::new();
+    }
+
+    /// Records the start of a publish. It keeps a client waiting that waits for an earlier one.
+    pub(super) fn on_publish(&mut self, number: u64, has_waiting_client: bool) {
+        self.publication = if has_waiting_client || self.is_registering() {
+            Publication::Registering(number)
+        } else {
+            Publication::Publishing(number)
+        };
+        self.unchecked_renewals = 0;
+    }
+
+    /// Records that the session has stored the latest publish.
+    pub(super) fn on_stored(&mut self, now: Instant, publication: Publication) {
+        if self.is_registering() {
+            self.renewed_at = now;
+        }
+        self.publication = publication;
+        self.forget_saved_states();
+    }
+
+    /// Records the result of a publish that a later one has replaced. It is `None` for a refusal.
+    pub(super) fn on_replaced_result(&mut self, number: u64, result: Option<Publication>) {
+        let awaits_it = |state: &ReplacedState| state.publication.pending_number() == Some(number);
+        let Some(index) = self.replaced.iter().position(awaits_it) else {
+            return;
+        };
+        match result {
+            Some(publication) => {
+                self.replaced[index].publication = publication;
+                self.replaced.drain(..index);
+            }
+            None => drop(self.replaced.remove(index)),
+        }
+    }
+
+    /// Returns to the state before the latest registration. Returns false if there is none.
+    pub(super) fn roll_back(&mut self, now: Instant) -> bool {
+        let Some(state) = self.replaced.pop_back() else {
+            return false;
+        };
+        (self.terms, self.health) = (state.terms, state.health);
+        // The earlier text must not outrank what other nodes have received since.
+        (self.stamp, self.registered_stamp) = (state.stamp, state.registered_stamp);
+        self.publication = match state.publication {
+            Publication::Publishing(number) => Publication::Registering(number),
+            publication => publication,
+        };
+        // The request still counts as a renewal, also for the copy.
+        self.renewed_at = now;
+        self.sharing.forget_shared();
+        true
+    }
+
+    /// Records the placement after a change of the nodes.
+    pub(super) fn move_to(&mut self, placement: Placement) {
+        self.placement = placement;
+        // A partner that was out of reach may have seen a deregistration.
+        self.sharing.forget_shared();
+        self.sharing.reset_backoff();
+        self.stop_awaiting_partner();
+        let takes_over = self.is_copy() && placement.is_first;
+        if takes_over && placement.partner.is_some() && self.terms.needs_copy() {
+            self.publication = Publication::AwaitingPartner;
+        }
+    }
+
+    /// Lets a copy take over, also one to which a refused registration returns.
+    pub(super) fn stop_awaiting_partner(&mut self) {
+        // Only the oldest saved state can be a copy.
+        let saved = self.replaced.front_mut().map(|state| &mut state.publication);
+        let publication = saved.unwrap_or(&mut self.publication);
+        if *publication == Publication::AwaitingPartner {
+            *publication = Publication::Copy;
+        }
+    }
+
+    fn on_handed_over(&mut self) {
+        (self.publication, self.origin) = (Publication::Copy, Origin::Offer);
+    }
+}
+
+// The timers.
+impl Lease {
+    /// When the lease becomes unhealthy, is removed, or turns from a copy into a registration.
+    pub(super) fn due_at(&self) -> Option<Instant> {
+        match self.publication {
+            Publication::Registering(_) => None,
+            Publication::Copy if self.placement.is_first => Some(Instant::default()),
+            _ => Some(self.deadline()),
+        }
+    }
+
+    /// When the lease becomes unhealthy or is removed, unless it is renewed.
+    pub(super) fn deadline(&self) -> Instant {
+        if self.is_copy() || self.is_overdue() {
+            self.renewed_at + self.terms.removed_after
+        } else {
+            self.first_timeout_at()
+        }
+    }
+
+    /// When the lease would become unhealthy or be removed if it were published and healthy.
+    pub(super) fn first_timeout_at(&self) -> Instant {
+        match self.terms.unhealthy_after {
+            Some(timeout) => self.renewed_at + timeout.min(self.terms.removed_after),
+            None => self.renewed_at + self.terms.removed_after,
+        }
+    }
+
+    /// Restarts the timers at the end of an outage, in which no client could renew.
+    pub(super) fn count_from(&mut self, outage_ended_at: Instant) {
+        self.renewed_at = self.renewed_at.max(outage_ended_at);
+    }
+
+    /// Whether the node has sent its clients away since the last renewal. It has last done so until `moving_until`.
+    pub(super) fn was_sent_away(&self, moving_until: Instant) -> bool {
+        self.renewed_at < moving_until || self.extension == Extension::UsedAndSentAway
+    }
+
+    /// Keeps the result of [`Self::was_sent_away`] for an extended lease.
+    pub(super) fn on_sent_away(&mut self) {
+        if self.extension == Extension::Used {
+            self.extension = Extension::UsedAndSentAway;
+        }
     }
 
     /// Restarts the timers of a healthy lease, whose renewal may have gone to a node that has failed. A
@@ -283,246 +464,60 @@ impl Lease {
                 from - self.terms.removed_after.saturating_sub(limits::ClientTimes::LEASE.grace)
             }
         };
-        if !self.is_overdue && !self.is_extended && from > self.renewed_at {
-            (self.renewed_at, self.is_extended) = (from, true);
+        if self.can_be_extended() && from > self.renewed_at {
+            (self.renewed_at, self.extension) = (from, Extension::Used);
         }
     }
 
-    /// Has the next heartbeat ask for the instance again. The renewals of a provider repeat its text.
-    pub(super) fn doubt(&mut self) {
-        if self.terms.unhealthy_after.is_some() {
-            self.dispute.get_or_insert_default();
+    fn can_be_extended(&self) -> bool {
+        self.health == Health::Healthy && self.extension == Extension::Unused
+    }
+
+    /// Takes the timers from an offer. A renewal counts whatever the clocks show.
+    fn on_remote_renewal(&mut self, now: Instant, offer: &LeaseOffer) {
+        let renewed_at = now - offer.silence;
+        if renewed_at > self.renewed_at {
+            self.renewed_at = renewed_at;
+            if !offer.is_deadline_final() {
+                self.extension = Extension::Unused;
+            } else if self.extension == Extension::Unused {
+                self.extension = Extension::Used;
+            }
+        }
+        if !offer.terms.is_late(offer.silence) {
+            self.health = Health::Healthy;
         }
     }
 
-    /// Whether a heartbeat should lead to a new registration, to settle a dispute. `described` is the
-    /// instance of a full heartbeat, which may omit fields.
-    pub(super) fn needs_registration(&mut self, described: Option<&LeaseTerms>) -> bool {
-        let Some(dispute) = &mut self.dispute else {
-            return false;
-        };
-        if let Some(described) = described {
-            return dispute.rival.as_ref() == Some(&described.text);
-        }
-        dispute.asked = dispute.asked.saturating_add(1);
-        // An SDK registers again from the data of its heartbeats, which would enable the instance.
-        dispute.asked <= limits::LEASE_DISPUTE_ASKS_MAX
-            && Instance::parse(&self.terms.text).is_some_and(|it| it.enabled)
-    }
-
-    /// Counts a renewal that publishes nothing. Returns true if a check is due.
-    pub(super) fn count_unchecked_renewal(&mut self) -> bool {
-        self.unchecked_renewals = (self.unchecked_renewals + 1) % limits::LEASE_RENEWALS_PER_CHECK;
-        self.unchecked_renewals == 0
-    }
-
-    /// Records an offer to the home. Returns true if the home has to publish the lease again before
-    /// the sender withdraws its own registration: a confirmation from before a partition does not
-    /// prove that the owner still lists the home's.
-    pub(super) fn on_offer_to_home(&mut self, now: Instant) -> bool {
-        let is_new = now >= self.handover_until;
-        if is_new {
-            self.handover_until = now + limits::LEASE_HANDOVER_TIME;
-        }
-        is_new && !self.is_copy() || self.publication == Publication::Unconfirmed
-    }
-
-    /// Notes that the cluster has gone on without this node. The owner may have ended its claim meanwhile.
-    pub(super) fn on_rejoined(&mut self) {
-        self.handover_until = Instant::default();
-        if self.freshness == Freshness::SentOn {
-            self.freshness = Freshness::Outdated;
-        }
-    }
-
-    /// The text that subscribers see.
-    pub(super) fn visible_text(&self) -> Arc<str> {
-        if self.is_overdue { self.terms.unhealthy_text() } else { Arc::clone(&self.terms.text) }
-    }
-
-    /// When the lease becomes unhealthy, is removed, or turns from a copy into a registration.
-    pub(super) fn due_at(&self) -> Option<Instant> {
-        if self.is_awaited {
-            return None;
-        }
-        if self.is_copy() && self.placement.is_first && !self.awaits_partner {
-            return Some(Instant::default());
-        }
-        Some(self.deadline())
-    }
-
-    /// When the lease becomes unhealthy or is removed, unless it is renewed.
-    pub(super) fn deadline(&self) -> Instant {
-        let removed_after = self.terms.removed_after;
-        let can_turn_unhealthy = !self.is_copy() && !self.is_overdue;
-        let unhealthy_after = self.terms.unhealthy_after.filter(|_| can_turn_unhealthy);
-        self.renewed_at + unhealthy_after.map_or(removed_after, |it| it.min(removed_after))
-    }
-
-    /// Records the placement after a change of the nodes.
-    pub(super) fn move_to(&mut self, placement: Placement) {
-        self.placement = placement;
-        // A partner that was out of reach may have seen a deregistration.
-        self.sharing.shared = None;
-        self.sharing.reset_backoff();
-        self.awaits_partner = self.is_copy()
-            && placement.is_first
-            && placement.partner.is_some()
-            && self.terms.needs_copy();
-    }
-
-    /// Whether this node publishes a lease whose home is another node.
-    pub(super) fn is_misplaced(&self) -> bool {
-        !self.is_copy() && !self.placement.is_home
-    }
-
-    /// Whether this is a copy that belongs on another node, and the home has its state.
-    pub(super) fn is_surplus_copy(&self) -> bool {
-        let current = self.placement.partner.map(|it| SharedState::new(it, self.stamp));
-        self.is_copy() && self.placement.is_bystander && self.sharing.shared == current
-    }
-
-    /// The terms of the next offer. A home that has stored this lease is offered the rival text next. That
-    /// loses there, and so passes the dispute on.
-    pub(super) fn offered_terms(&self) -> LeaseTerms {
-        let state = self.placement.partner.map(|it| SharedState::new(it, self.stamp));
-        let rival = self.dispute.as_ref().and_then(|it| it.rival.clone());
-        match rival.filter(|_| self.is_misplaced() && self.sharing.shared == state) {
-            Some(text) => LeaseTerms { text, ..self.terms.clone() },
-            None => self.terms.clone(),
-        }
-    }
-
-    /// When the lease is to be offered to its partner node.
-    pub(super) fn offer_at(&self) -> Option<Instant> {
-        let partner = self.placement.partner?;
-        let is_shared = self.sharing.shared == Some(SharedState::new(partner, self.stamp));
-        let is_needed = self.is_misplaced() || !is_shared && self.terms.needs_copy();
-        // A registration that may yet be refused is not passed on.
-        let can_offer = !self.sharing.is_in_flight && !self.is_awaited;
-        (is_needed && can_offer).then_some(self.sharing.retry_at)
-    }
-
-    /// Whether the home has yet to offer this lease to the node that keeps the copy.
-    pub(super) fn lacks_copy(&self) -> bool {
-        self.placement.is_home && self.sharing.shared.is_none() && self.offer_at().is_some()
-    }
-
-    /// Returns whether a node that is cut off accepts a registration. Each one postpones the client's next heartbeat,
-    /// so an unbroken series would let the lease expire on the other nodes.
-    pub(super) fn try_accept_alone(&mut self, now: Instant) -> bool {
-        let interval = Duration::from_millis(self.terms.interval_ms.into());
-        let since = self.accepted_since.filter(|&at| now.since(at) < 2 * interval).unwrap_or(now);
-        self.accepted_since = (now.since(since) <= interval / 2).then_some(since);
-        self.accepted_since.is_some()
-    }
-
-    /// The stamp with which its text competes with that of another node, even if this node's clock is ahead.
-    pub(super) fn text_stamp(&self) -> u64 {
-        let skew_ms = limits::LINK_CLOCK_SKEW_MAX.as_millis() as u64;
-        self.stamp.saturating_sub(skew_ms * u64::from(self.freshness == Freshness::Outdated))
-    }
-
-    /// Lets the text from a node that was cut off win after all, if a `/v1` provider has sent its last request there. Each of
-    /// its requests has the text, and the times since those do not depend on the clocks.
-    pub(super) fn order_after_partition(
+    /// Decides what becomes of a lease that is due.
+    pub(super) fn on_deadline(
         &mut self,
         now: Instant,
-        offer: &mut LeaseOffer,
-        is_offer_outdated: bool,
-    ) {
-        if self.terms.unhealthy_after.is_some() || self.terms == offer.terms {
-            return;
+        renewals: Renewals,
+        is_stopping: bool,
+    ) -> Step {
+        let silence = now.since(self.renewed_at);
+        if silence >= self.terms.removed_after {
+            return Step::Remove;
         }
-        // The offer's own time on the link makes it look more recent.
-        let (renewed_at, margin) = (now - offer.silence, limits::NACOS_FORWARD_TIMEOUT / 4);
-        if is_offer_outdated && renewed_at > self.renewed_at + margin {
-            offer.stamp = offer.stamp.max(self.stamp.saturating_add(1));
-        } else if !is_offer_outdated
-            && self.freshness == Freshness::Outdated
-            && !self.is_extended
-            && self.renewed_at > renewed_at
-        {
-            (self.stamp, self.freshness) =
-                (self.stamp.max(offer.stamp.saturating_add(1)), Freshness::Current);
-        }
-    }
-
-    /// Adopts an offered state if it is the later one. `sender` is set if the offer came from the
-    /// partner node. Returns true if the registration has to be published again.
-    pub(super) fn merge(
-        &mut self,
-        now: Instant,
-        offer: LeaseOffer,
-        sender: Option<HomeCandidate>,
-    ) -> bool {
-        let is_late = offer.terms.unhealthy_after.is_some_and(|it| offer.silence >= it);
-        let (has_resumed, has_other_text) =
-            (self.is_overdue && !is_late, self.terms.text != offer.terms.text);
-        // An offer that only returns this node's state is no registration.
-        if offer.stamp != self.stamp {
-            self.registered_stamp = self.registered_stamp.max(offer.stamp);
-        }
-        // A renewal counts whatever the clocks show.
-        if now - offer.silence > self.renewed_at {
-            self.is_sent_away &= self.is_extended;
-            (self.renewed_at, self.is_extended) = (now - offer.silence, offer.is_deadline_final());
-        }
-        self.is_overdue &= is_late;
-        // A provider repeats its text, so nobody needs to ask it.
-        if has_other_text && !self.is_copy() && self.terms.unhealthy_after.is_some() {
-            let loser = if offer.stamp <= self.text_stamp() { &offer.terms } else { &self.terms };
-            self.dispute =
-                Some(Box::new(Dispute { rival: Some(Arc::clone(&loser.text)), asked: 0 }));
-        }
-        if offer.stamp <= self.text_stamp() {
-            return has_resumed && !self.is_copy();
-        }
-        let has_changed = self.terms != offer.terms || has_resumed;
-        // The holder of a published lease is the caller whose grant the registration has.
-        if has_changed || self.is_copy() {
-            self.holder = offer.holder;
-        }
-        (self.terms, self.stamp) = (offer.terms, offer.stamp);
-        if self.freshness == Freshness::Outdated {
-            self.freshness = Freshness::Current;
-        }
-        self.sharing.shared = sender.map(|it| SharedState::new(it, offer.stamp));
-        has_changed && !self.is_copy()
-    }
-
-    /// Records the response to the offer of the state `offered`. Returns true if the home has taken
-    /// over, which makes this lease a copy.
-    pub(super) fn on_offered(
-        &mut self,
-        now: Instant,
-        offered: SharedState,
-        outcome: OfferOutcome,
-    ) -> bool {
-        (self.sharing.is_in_flight, self.awaits_partner) = (false, false);
-        if matches!(outcome, OfferOutcome::Ended(_)) {
-            // The partner has no other text, and only a deregistration from before this lease.
-            self.freshness = Freshness::Current;
-        }
-        let is_stored = matches!(outcome, OfferOutcome::Published | OfferOutcome::Stored);
-        if is_stored {
-            self.sharing.shared = Some(offered);
-        }
-        let current = self.placement.partner.map(|it| SharedState::new(it, self.stamp));
-        let is_handed_over = outcome == OfferOutcome::Published
-            && current == Some(offered)
-            && self.is_misplaced()
-            && !self.is_awaited;
-        if is_handed_over {
-            (self.publication, self.has_request) = (Publication::Copy, false);
-        }
-        if is_stored && !self.is_misplaced() {
-            self.sharing.reset_backoff();
-        } else if is_stored {
-            self.sharing.back_off(now, limits::LEASE_HANDOVER_RETRY_MAX);
+        let health = if self.terms.is_late(silence) { Health::Overdue } else { Health::Healthy };
+        if self.is_copy() {
+            if !self.placement.is_first {
+                return Step::Wait;
+            }
+            if is_stopping {
+                return Step::Remove;
+            }
         } else {
-            self.sharing.back_off(now, limits::LEASE_OFFER_RETRY_MAX);
+            if health == Health::Healthy || self.is_overdue() {
+                return Step::Wait;
+            }
+            // An unhealthy registration would hide that of the node which gets the renewals.
+            if renewals == Renewals::Elsewhere {
+                return Step::Remove;
+            }
         }
-        is_handed_over
+        self.health = health;
+        Step::Publish
     }
 }

@@ -10,7 +10,7 @@ use crate::gateway::{Caller, Refusal};
 use crate::model::names::NodeCore;
 
 use super::key::LeaseKey;
-use super::request::{LeaseReply, LeaseRequest, LeaseTerms};
+use super::request::{LeaseAction, LeaseReply, LeaseRequest, LeaseTerms};
 
 /// Enough for most heartbeats.
 const USUAL_MESSAGE_BYTES: usize = 256;
@@ -128,6 +128,21 @@ impl LeaseMessage {
             _ => return None,
         }
         Some(message)
+    }
+
+    /// Whether it passes a lease to its home, or to the node that keeps its copy.
+    pub fn is_offer(&self) -> bool {
+        matches!(self.content, LeaseContent::Offer(_))
+    }
+
+    /// The instance or provider that it deregisters, if it is a deregistration.
+    pub fn deregistered_subject(&self) -> Option<&LeaseSubject> {
+        match &self.content {
+            LeaseContent::Write(write) if write.request.action == LeaseAction::End => {
+                Some(&write.request.subject)
+            }
+            _ => None,
+        }
     }
 
     /// The subject of a request, or `None` for a response.

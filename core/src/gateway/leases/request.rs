@@ -40,8 +40,17 @@ impl LeaseTerms {
     /// Whether a second node keeps a copy. A Nacos client with ordinary timers needs none: if its
     /// home fails, it registers again before the home's registrations are removed.
     pub(super) fn needs_copy(&self) -> bool {
-        let unhealthy_after = self.unhealthy_after;
-        unhealthy_after.is_none_or(|it| it > limits::NACOS_HEARTBEAT_TIMEOUT)
+        self.unhealthy_after.is_none_or(|timeout| timeout > limits::NACOS_HEARTBEAT_TIMEOUT)
+    }
+
+    /// Whether these are the terms of a Nacos instance, whose heartbeats need not repeat its text.
+    pub(super) fn has_health(&self) -> bool {
+        self.unhealthy_after.is_some()
+    }
+
+    /// Whether an instance is unhealthy after this time without a heartbeat.
+    pub(super) fn is_late(&self, silence: Duration) -> bool {
+        self.unhealthy_after.is_some_and(|timeout| silence >= timeout)
     }
 
     /// How long an owner keeps the lease if no session node has it. The grace periods cover the ordinary timers of Nacos.
@@ -60,7 +69,7 @@ impl LeaseTerms {
 
     /// Makes an instance healthy that was registered as unhealthy. Returns whether it was.
     pub(super) fn mark_healthy(&mut self) -> bool {
-        let is_unhealthy = self.unhealthy_after.is_some() && is_marked_unhealthy(&self.text);
+        let is_unhealthy = self.has_health() && is_marked_unhealthy(&self.text);
         if is_unhealthy {
             self.text = self.text_with_health(true);
         }

@@ -229,4 +229,33 @@ impl LeaseStore {
     pub(super) fn copy_bytes(&self) -> usize {
         self.indexes.copy_bytes
     }
+
+    /// Checks that the indexes hold what the leases require, and nothing else.
+    pub(super) fn check_indexes(&self) -> Result<(), &'static str> {
+        let indexes = &self.indexes;
+        let (mut entries, mut bytes, mut copy_bytes) = (0, 0, 0);
+        for (key, lease) in self.iter() {
+            let indexed = Indexed::of(key, lease);
+            for (index, at) in [(&indexes.due, indexed.due_at), (&indexes.offers, indexed.offer_at)]
+            {
+                if let Some(at) = at {
+                    entries += 1;
+                    if !index.contains(&(at, Arc::clone(key))) {
+                        return Err("a deadline or an offer is not scheduled");
+                    }
+                }
+            }
+            entries += usize::from(indexed.is_published);
+            bytes += indexed.bytes;
+            copy_bytes += indexed.copy_bytes;
+        }
+        let published: usize = indexes.published.values().map(BTreeSet::len).sum();
+        if entries != indexes.due.len() + indexes.offers.len() + published {
+            return Err("the indexes of the leases have too many or too few entries");
+        }
+        if (bytes, copy_bytes) != (indexes.bytes, indexes.copy_bytes) {
+            return Err("the memory of the leases is miscounted");
+        }
+        Ok(())
+    }
 }

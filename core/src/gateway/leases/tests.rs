@@ -4,8 +4,9 @@ mod cluster;
 mod homes;
 mod overload;
 
-use crate::gateway::{Principal, Protocol};
+use crate::gateway::{Principal, Protocol, Refusal, RefusalKind};
 use crate::history::Cause;
+use crate::model::names::NodeId;
 use crate::protocol::nacos::Instance;
 
 use super::*;

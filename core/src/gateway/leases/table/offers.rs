@@ -24,14 +24,16 @@ impl LeaseTable {
     /// Lets the copies take over whose partners have not responded in time.
     pub(in crate::gateway::leases) fn release_copies_if_due(&mut self, now: Instant) {
         if self.takeover_at.take_if(|at| *at <= now).is_some() {
-            self.store.update_all(|_, lease| lease.awaits_partner = false);
+            self.store.update_all(|_, lease| lease.stop_awaiting_partner());
         }
     }
 
     /// Takes the next lease that is due to be passed to its partner node.
     pub(in crate::gateway::leases) fn take_offer(&mut self, now: Instant) -> Option<OutgoingOffer> {
-        let (_, key) = self.store.next_offer().filter(|(at, _)| *at <= now)?.clone();
-        self.start_offer(now, &key)
+        match self.store.next_offer() {
+            Some((at, key)) if *at <= now => self.start_offer(now, &Arc::clone(key)),
+            _ => None,
+        }
     }
 
     pub(super) fn start_offer(
@@ -41,21 +43,10 @@ impl LeaseTable {
     ) -> Option<OutgoingOffer> {
         let outage_ended_at = self.timers.outage_ended_at;
         self.store.update(key, |lease| {
-            lease.sharing.is_in_flight = true;
-            let mut offer = LeaseOffer {
-                key: LeaseKey::clone(key),
-                holder: lease.holder.clone(),
-                terms: lease.offered_terms(),
-                stamp: lease.text_stamp(),
-                silence: now.since(lease.renewed_at.max(outage_ended_at)),
-            };
-            if lease.is_extended || lease.is_overdue {
-                offer.mark_deadline_final();
-            }
             Some(OutgoingOffer {
                 partner: lease.placement.partner?,
                 stamp: lease.stamp,
-                offer,
+                offer: lease.start_offer(now, key, outage_ended_at),
                 response: None,
             })
         })?
@@ -87,21 +78,23 @@ impl LeaseTable {
     ) -> OfferOutcome {
         let placement = self.homes.place(&offer.key.client.subject);
         let existing = self.store.get(&offer.key);
-        let ended = existing.is_none().then(|| self.ended.stamp_of(&offer.key));
-        if let Some(stamp) = ended.flatten().filter(|&it| it >= offer.stamp) {
+        if existing.is_none()
+            && let Some(stamp) = self.ended.stamp_of(&offer.key)
+            && stamp >= offer.stamp
+        {
             return OfferOutcome::Ended(stamp);
         }
-        let grows = existing.is_none_or(|it| it.terms.text.len() < offer.terms.text.len());
+        let grows = existing.is_none_or(|lease| lease.terms.text.len() < offer.terms.text.len());
         let is_full = self.store.copy_bytes() >= limits::LEASE_COPIES_BYTES_MAX;
         if self.is_stopping || grows && is_full && !placement.is_first {
             return OfferOutcome::Declined;
         }
-        let create = || Lease::new(offer.holder.clone(), offer.terms.clone(), placement);
+        let create = || Lease::new(offer.holder.clone(), offer.terms.clone(), placement, 0);
         let key = self.store.find_or_insert(offer.key.clone(), create);
         // What an isolated node confirms is listed only on that node.
         let is_home = placement.is_home && !self.homes.is_isolated();
         let must_publish = self.store.update(&key, |lease| {
-            let sender = placement.partner.filter(|it| it.node == call.from.node);
+            let sender = placement.partner.filter(|partner| partner.node == call.from.node);
             let is_unproven = is_home && lease.on_offer_to_home(now);
             // A request that the sender had forwarded in vain may have arrived after a later one.
             if is_home && !self.homes.is_stopping(call.from.node) {
@@ -114,7 +107,7 @@ impl LeaseTable {
         if must_publish == Some(true) {
             self.publish(&key, Cause::Registered, out);
         }
-        let publication = self.store.get(&key).map(|it| it.publication);
+        let publication = self.store.get(&key).map(Lease::publication);
         if is_home && publication == Some(Publication::Confirmed) {
             OfferOutcome::Published
         } else {
@@ -132,13 +125,10 @@ impl LeaseTable {
         }
     }
 
-    /// Delays the next offer, which ends the lease unless its registration is repeated first.
+    /// Notes that the sender of a forwarded registration was asked to repeat it.
     pub(in crate::gateway::leases) fn await_repeat(&mut self, now: Instant, key: &LeaseKey) {
         if let Some(key) = self.store.find(key) {
-            self.store.update(&key, |lease| {
-                lease.awaits_repeat = true;
-                lease.sharing.postpone(now + limits::NACOS_FORWARD_TIMEOUT);
-            });
+            self.store.update(&key, |lease| lease.await_repeat(now));
         }
     }
 
@@ -155,21 +145,18 @@ impl LeaseTable {
             return;
         };
         if let OfferOutcome::Ended(stamp) = outcome
-            && let Some(lease) = self.store.get(&key).filter(|it| it.stamp <= stamp)
+            && let Some(lease) = self.store.get(&key)
+            && lease.stamp <= stamp
         {
-            // A lease from an offer may have been published long after its end. A second deregistration
-            // would be dated at that publish, and would end a later registration of the client.
-            let cause = if lease.has_request { Cause::Deregistered } else { Cause::Moved };
+            let cause = lease.cause_of_reported_end();
             self.ended.insert(&key, stamp);
             return self.remove(&key, cause, out);
         }
-        let handed_over = self.store.update(&key, |lease| {
-            let is_handed_over = lease.on_offered(now, offered, outcome);
-            is_handed_over.then(|| (lease.holder.clone(), lease.terms.needs_copy()))
-        });
-        if let Some((holder, needs_copy)) = handed_over.flatten() {
-            self.withdraw(&key, holder, Cause::Moved, out);
-            if !needs_copy {
+        if self.store.update(&key, |lease| lease.on_offered(now, offered, outcome)) == Some(true)
+            && let Some(lease) = self.store.get(&key)
+        {
+            self.withdraw(&key, lease.holder.clone(), Cause::Moved, out);
+            if !lease.terms.needs_copy() {
                 self.store.remove(&key);
             }
         }

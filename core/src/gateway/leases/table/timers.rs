@@ -1,11 +1,15 @@
 //! Marks the leases that are not renewed as unhealthy, and removes them, by the rule of [`crate::expiry`].
 
+use std::sync::Arc;
+
 use crate::expiry::Obstacles;
+use crate::gateway::leases::key::LeaseKey;
+use crate::gateway::leases::lease::{Lease, Renewals, Step};
 use crate::history::Cause;
 use crate::limits::ClientTimes;
 use crate::machine::Instant;
 
-use super::{Effects, Lease, LeaseTable};
+use super::{Effects, LeaseTable};
 
 /// What may have kept renewals from this core.
 #[derive(Debug, Default)]
@@ -25,10 +29,25 @@ pub(in crate::gateway::leases) struct LeaseTimers {
 }
 
 impl LeaseTimers {
+    /// Restarts the timers of a lease whose renewal an outage or the loss of a node may have prevented. The node has last
+    /// sent its clients away until `moving_until`.
+    fn restart(&self, now: Instant, lease: &mut Lease, moving_until: Instant) -> Renewals {
+        lease.count_from(self.outage_ended_at);
+        let was_sent_away = lease.was_sent_away(moving_until);
+        // A copy that takes over in time keeps its one extension for a later loss.
+        if lease.first_timeout_at() <= now && self.was_running_at_loss(lease.deadline()) {
+            lease.extend_once(self.peer_lost_at);
+        }
+        if was_sent_away {
+            lease.on_sent_away();
+        }
+        if was_sent_away || lease.is_misplaced() { Renewals::Elsewhere } else { Renewals::Here }
+    }
+
     /// Whether a lease ran out here during a partition in which the other nodes took it over. Its end must not
     /// change a degraded list, which another core may still serve.
     fn was_taken_over(&self, lease: &Lease) -> bool {
-        lease.renewed_at < self.removed_at && lease.deadline() <= self.healed_at
+        lease.renewed_at() < self.removed_at && lease.deadline() <= self.healed_at
     }
 
     /// The loss of a node must not revive a lease that has only outlasted its deadline behind a partition.
@@ -58,63 +77,32 @@ impl LeaseTable {
         now: Instant,
         out: &mut Effects,
     ) -> bool {
-        let next = self.store.next_due();
-        let Some((_, key)) = next.filter(|(at, _)| self.timers.expiry(*at) <= now).cloned() else {
-            return false;
+        let key = match self.store.next_due() {
+            Some((at, key)) if self.timers.expiry(*at) <= now => Arc::clone(key),
+            _ => return false,
         };
-        let LeaseTimers { outage_ended_at, peer_lost_at, .. } = self.timers;
-        let (is_stopping, moving_until) = (self.is_stopping, self.moving_until);
-        let is_isolated = self.homes.is_isolated();
         let step = self.store.update(&key, |lease| {
-            lease.renewed_at = lease.renewed_at.max(outage_ended_at);
-            lease.is_sent_away =
-                lease.renewed_at < moving_until || lease.is_extended && lease.is_sent_away;
-            // A copy that takes over in time keeps its one extension for a later loss.
-            let timeouts = [lease.terms.unhealthy_after, Some(lease.terms.removed_after)];
-            let is_due = timeouts.into_iter().flatten().any(|it| lease.renewed_at + it <= now);
-            if is_due && self.timers.was_running_at_loss(lease.deadline()) {
-                lease.extend_once(peer_lost_at);
+            let renewals = self.timers.restart(now, lease, self.moving_until);
+            match lease.due_at() {
+                // The timers were restarted, and obstacles apply to the new deadline too.
+                Some(at) if now < self.timers.expiry(at) => Step::Wait,
+                _ => lease.on_deadline(now, renewals, self.is_stopping),
             }
-            // The timers were restarted, and obstacles apply to the new deadline too.
-            if lease.due_at().is_some_and(|at| now < self.timers.expiry(at)) {
-                return Step::Wait;
-            }
-            let silence = now.since(lease.renewed_at);
-            let is_late = lease.terms.unhealthy_after.is_some_and(|it| silence >= it);
-            // The renewals go to another node, and an unhealthy registration would hide that one's.
-            let has_moved = lease.is_misplaced() || lease.is_sent_away;
-            let takes_over = lease.is_copy() && lease.placement.is_first;
-            let is_newly_late = is_late && !lease.is_copy() && !lease.is_overdue;
-            if silence >= lease.terms.removed_after
-                || is_newly_late && has_moved
-                || takes_over && is_stopping
-            {
-                // An isolated node hands no lease over, but passes its renewals on to the home.
-                let is_at_home = is_isolated && lease.is_misplaced();
-                return Step::Remove(if is_at_home || self.timers.was_taken_over(lease) {
-                    Cause::Moved
-                } else {
-                    Cause::HeartbeatTimeout
-                });
-            }
-            if !takes_over && !is_newly_late {
-                return Step::Wait;
-            }
-            lease.is_overdue = is_late;
-            Step::Publish
         });
         match step {
-            Some(Step::Remove(cause)) => self.remove(&key, cause, out),
+            Some(Step::Remove) => self.remove(&key, self.cause_of_expiry(&key), out),
             Some(Step::Publish) => self.publish(&key, Cause::Registered, out),
             Some(Step::Wait) | None => {}
         }
         true
     }
-}
 
-/// What a deadline leads to.
-enum Step {
-    Wait,
-    Publish,
-    Remove(Cause),
+    fn cause_of_expiry(&self, key: &LeaseKey) -> Cause {
+        match self.store.get(key) {
+            // An isolated node hands no lease over, but passes its renewals on to the home.
+            Some(lease) if self.homes.is_isolated() && lease.is_misplaced() => Cause::Moved,
+            Some(lease) if self.timers.was_taken_over(lease) => Cause::Moved,
+            _ => Cause::HeartbeatTimeout,
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! Lease machines that are connected without delay, and a model of what they publish.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::gateway::homes::HomeCandidate;
@@ -10,6 +10,7 @@ use crate::model::names::{CoreId, Incarnation, NodeCore};
 use super::*;
 
 pub(super) const CORES: u16 = 2;
+const CHECKED_PUBLISHES_MAX: usize = 100;
 
 pub(super) struct TestCluster {
     pub(super) now: Now,
@@ -125,6 +126,12 @@ impl TestCluster {
     }
 
     pub(super) fn perform(&mut self, at: NodeCore, effects: Vec<LeaseEffect>) {
+        // The check visits every lease and saved state, which would take minutes in the tests of limits.
+        if let Some(machine) = self.machines.get(&at)
+            && self.publishes < CHECKED_PUBLISHES_MAX
+        {
+            assert_eq!(machine.check_invariants(), Ok(()));
+        }
         for effect in effects {
             match effect {
                 LeaseEffect::Reply(_, reply) => self.reply = Some(reply),

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use rollcall_core::cluster::slots::{Slot, SlotRow};
+use rollcall_core::gateway::homes::LeaseSubject;
 use rollcall_core::gateway::leases::{LeaseMessage, LeaseReply};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -101,7 +102,7 @@ impl SimWorld {
         let cores = self.processes[node].iter().flat_map(|it| &it.workers);
         cores
             .flat_map(|it| it.gateway.table.lease_clients())
-            .any(|it| self.is_subject_of(app, &format!("{it:?}")))
+            .any(|client| self.is_subject_of(app, client.subject()))
     }
 
     /// Forgets the lists that only the deposed owner of a slot knows.
@@ -180,9 +181,9 @@ impl SimWorld {
 
     /// Excuses an instance whose HTTP deregistration a fault has delayed past its next registration. Only clocks
     /// order the two.
-    fn excuse_if_ended_late(&mut self, deregistration: &str) {
+    fn excuse_if_ended_late(&mut self, subject: &LeaseSubject) {
         let is_disturbed = self.now.monotonic.since(self.fleet.checks.disturbed_at) < SETTLE_TIME;
-        if let Some(app) = (0..SDKS.len()).find(|&app| self.is_subject_of(app, deregistration))
+        if let Some(app) = (0..SDKS.len()).find(|&app| self.is_subject_of(app, subject))
             && self.fleet.apps[app].provider.is_wanted()
             && is_disturbed
             && self.has_returned_within_skew(app)
@@ -198,18 +199,19 @@ impl SimWorld {
         dates.return_ms.is_none_or(|it| it <= dates.end_ms + skew_ms)
     }
 
-    /// Whether the debug text of a lease or a lease message names an application's instance. Their fields are private.
-    fn is_subject_of(&self, app: usize, text: &str) -> bool {
-        text.contains(&format!("10.1.0.{app}\""))
-            || text.contains(&self.fleet.apps[app].provider.address())
+    /// Whether the subject of a lease is an application's instance.
+    fn is_subject_of(&self, app: usize, subject: &LeaseSubject) -> bool {
+        let address = self.fleet.apps[app].provider.address();
+        match subject {
+            LeaseSubject::Instance { ip, port } => format!("{ip}:{port}") == address,
+            LeaseSubject::Provider { name, .. } => **name == *address,
+        }
     }
 
     /// Notes that a message about a lease has arrived.
     pub(in crate::world) fn note_lease_message(&mut self, message: &LeaseMessage) {
-        // Its fields are private.
-        let text = format!("{message:?}");
-        if text.contains("action: End") {
-            self.excuse_if_ended_late(&text);
+        if let Some(subject) = message.deregistered_subject() {
+            self.excuse_if_ended_late(subject);
         }
     }
 
