@@ -80,7 +80,10 @@ impl<K: Ord> Deadlines<K> {
     }
 
     pub(crate) fn pop_expired(&mut self, now: Instant, obstacles: Obstacles) -> Option<K> {
-        let (_, client) = self.first(obstacles).filter(|&(at, _)| at <= now)?;
+        let (expiry, client) = self.first(obstacles)?;
+        if now < expiry {
+            return None;
+        }
         let (_, key) = self.0.get_mut(&client)?.pop_first()?;
         self.0.retain(|_, queue| !queue.is_empty());
         Some(key)

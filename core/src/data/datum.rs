@@ -1,7 +1,9 @@
-//! A datum: the publishers of one dataInfoId at one version, the sessions interested in it, and the
-//! changes that they have not been sent yet.
+//! A datum: the publishers of one dataInfoId at one version. It lists the winning claim to each id, and records each
+//! change of the list for the interested sessions.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod contested;
+mod interested;
+
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
@@ -17,7 +19,8 @@ use crate::protocol::list_size::{ListMeter, ListScale};
 use super::Effect;
 use super::capacity::ShardCapacity;
 use super::claims::{Claim, Claims, ListChange};
-use super::previous_processes::PredecessorIndex;
+use contested::ContestedIds;
+use interested::InterestedSessions;
 
 /// The authoritative state of one service.
 #[derive(Debug)]
@@ -28,8 +31,7 @@ pub struct Datum {
     publishers: Publishers,
     /// The size of all claims, listed or hidden.
     meter: ListMeter,
-    /// `None` while no session is interested.
-    interests: Option<Box<DatumInterests>>,
+    interested: InterestedSessions,
     /// The `Instant` at which this empty datum may be dropped, in half the size of its `Option`.
     pub(super) expires_at: Option<NonZeroU64>,
     /// The number of publishers that await their client after a restart.
@@ -41,30 +43,7 @@ pub struct Datum {
     /// The length of the longest list seen at a recent connection close, and when that was.
     pub(super) peak_len: u32,
     pub(super) peak_at: Instant,
-    /// State that few datums need, boxed to keep the others small.
-    extras: Option<Box<DatumExtras>>,
-}
-
-/// The interested sessions, and the changes that they have not been sent yet.
-#[derive(Debug)]
-struct DatumInterests {
-    sessions: Vec<NodeCore>,
-    /// The changes between `changes_from` and the current version.
-    changes: Vec<DatumChange>,
-    changes_from: DatumVersion,
-}
-
-/// State that few datums need.
-#[derive(Debug, Default)]
-struct DatumExtras {
-    /// The claims that are not listed, for the ids that have any.
-    hidden: BTreeMap<RegisterId, Claims>,
-    /// Ids whose connection has closed, and which stay listed until the hold ends.
-    held: BTreeSet<RegisterId>,
-    /// When all held publishers are removed.
-    held_until: Option<Instant>,
-    /// An index of the awaited publishers by content.
-    predecessors: Option<PredecessorIndex>,
+    contested: ContestedIds,
 }
 
 impl Default for Datum {
@@ -74,14 +53,14 @@ impl Default for Datum {
             notified: DatumVersion::UNKNOWN,
             publishers: Publishers::default(),
             meter: ListMeter::default(),
-            interests: None,
+            interested: InterestedSessions::default(),
             expires_at: None,
             awaited_count: 0,
             has_recovered: false,
             is_service: false,
             peak_len: 0,
             peak_at: Instant::default(),
-            extras: None,
+            contested: ContestedIds::default(),
         }
     }
 }
@@ -172,7 +151,8 @@ impl Datum {
     /// Whether the publisher replaces a claim to its id, or one of its previous process.
     pub(super) fn replaces_a_claim(&mut self, publisher: &Publisher) -> bool {
         self.claims_to(&publisher.register_id).next().is_some()
-            || self.awaited_count > 0 && self.find_predecessor(publisher).is_some()
+            || self.awaited_count > 0
+                && self.contested.find_predecessor(publisher, &self.publishers).is_some()
     }
 
     /// The claims to an id, listed or hidden.
@@ -180,9 +160,7 @@ impl Datum {
         &self,
         register_id: &RegisterId,
     ) -> impl Iterator<Item = &Arc<Publisher>> + use<'_> {
-        let extras = self.extras.as_ref();
-        let hidden = extras.and_then(|extras| extras.hidden.get(register_id));
-        let hidden = hidden.into_iter().flat_map(Claims::publishers);
+        let hidden = self.contested.hidden_of(register_id).into_iter().flat_map(Claims::publishers);
         self.publishers.find(register_id).into_iter().chain(hidden)
     }
 
@@ -213,12 +191,12 @@ impl Datum {
                     && !old.awaits_client()
                     && !old.holder.is_same_node(publisher.holder)
                 {
-                    self.hide(Arc::clone(old));
+                    self.contested.hide(Arc::clone(old), &mut self.meter);
                 }
                 self.record_put(old, publisher)
             }
             Err(NotReplaced) => {
-                self.hide(publisher);
+                self.contested.hide(publisher, &mut self.meter);
                 ListChange::Unchanged
             }
         };
@@ -233,8 +211,8 @@ impl Datum {
         tombstone: Option<Precedence>,
     ) -> (ListChange, Option<Precedence>) {
         let register_id = publisher.register_id.clone();
-        let is_outdated = self.find(&register_id).is_some_and(|it| {
-            it.awaits_client() && it.precedence.is_later_version_of(publisher.precedence)
+        let is_outdated = self.find(&register_id).is_some_and(|listed| {
+            listed.awaits_client() && listed.precedence.is_later_version_of(publisher.precedence)
         });
         if !is_outdated {
             return self.put(publisher, tombstone);
@@ -256,7 +234,7 @@ impl Datum {
         is_held: bool,
     ) -> (ListChange, Option<Precedence>) {
         let listed = self.find(register_id);
-        let is_own = listed.is_some_and(|it| it.holder.is_same_session(removal.holder));
+        let is_own = listed.is_some_and(|listed| listed.holder.is_same_session(removal.holder));
         let is_plain = is_own && !is_held && removal.successor.is_none();
         if is_plain && !self.is_contested(register_id) {
             return (self.remove_listed(register_id), None);
@@ -279,52 +257,48 @@ impl Datum {
 
     /// Whether exactly this claim exists and is not held.
     pub(super) fn has_claim(&self, publisher: &Publisher) -> bool {
-        let extras = self.extras.as_ref();
-        let is_held = extras.is_some_and(|extras| extras.held.contains(&publisher.register_id));
-        let mut claims = self.claims_to(&publisher.register_id);
-        !is_held && claims.any(|claim| **claim == *publisher)
+        let id = &publisher.register_id;
+        !self.contested.is_held(id) && self.claims_to(id).any(|claim| **claim == *publisher)
     }
 
     /// All claims, listed or hidden.
     pub(super) fn claims(&self) -> impl Iterator<Item = &Arc<Publisher>> {
-        let hidden = self.extras.iter().flat_map(|extras| extras.hidden.values());
-        self.publishers.iter().chain(hidden.flat_map(Claims::publishers))
+        self.publishers.iter().chain(self.contested.hidden().flat_map(Claims::publishers))
     }
 
     /// The claims that sessions still hold, listed or hidden: all but those held after their
     /// connection closed.
     pub(super) fn live_claims(&self) -> impl Iterator<Item = &Arc<Publisher>> {
-        let extras = self.extras.as_ref();
-        let is_held = move |id: &RegisterId| extras.is_some_and(|extras| extras.held.contains(id));
-        let listed = self.publishers.iter().filter(move |it| !is_held(&it.register_id));
-        let hidden = extras.into_iter().flat_map(|extras| extras.hidden.values());
-        listed.chain(hidden.flat_map(Claims::live_publishers))
+        let listed =
+            self.publishers.iter().filter(|claim| !self.contested.is_held(&claim.register_id));
+        listed.chain(self.contested.hidden().flat_map(Claims::live_publishers))
     }
 
     /// Like [`Self::live_claims`], for one id.
     pub(super) fn live_claims_to(&self, id: &RegisterId) -> impl Iterator<Item = &Arc<Publisher>> {
-        let is_held = self.extras.as_ref().is_some_and(|extras| extras.held.contains(id));
-        let listed = self.publishers.find(id).filter(|_| !is_held);
-        let hidden = self.extras.as_ref().and_then(|extras| extras.hidden.get(id));
-        listed.into_iter().chain(hidden.into_iter().flat_map(Claims::live_publishers))
+        let listed = if self.contested.is_held(id) { None } else { self.publishers.find(id) };
+        let hidden = self.contested.hidden_of(id).into_iter().flat_map(Claims::live_publishers);
+        listed.into_iter().chain(hidden)
     }
 
     /// The claimed ids, possibly with duplicates.
     pub(super) fn register_ids(&self) -> Vec<RegisterId> {
-        self.claims().map(|it| it.register_id.clone()).collect()
+        self.claims().map(|claim| claim.register_id.clone()).collect()
     }
 
     /// All claims to an id, for a replica.
     pub(super) fn export_claims(&self, register_id: &RegisterId) -> ShortList<ReplicatedClaim> {
-        let extras = self.extras.as_ref();
-        let hidden = extras.and_then(|extras| extras.hidden.get(register_id));
-        let listed = self.publishers.find(register_id).map(|listed| ReplicatedClaim {
-            publisher: Arc::clone(listed),
-            is_superseded: false,
-            is_held: extras.is_some_and(|extras| extras.held.contains(register_id)),
-        });
-        let mut claims = listed.map_or_else(ShortList::new, |it| ShortList::from_buf([it]));
-        hidden.into_iter().for_each(|it| claims.extend(it.export()));
+        let mut claims = match self.publishers.find(register_id) {
+            Some(listed) => ShortList::from_buf([ReplicatedClaim {
+                publisher: Arc::clone(listed),
+                is_superseded: false,
+                is_held: self.contested.is_held(register_id),
+            }]),
+            None => ShortList::new(),
+        };
+        if let Some(hidden) = self.contested.hidden_of(register_id) {
+            claims.extend(hidden.export());
+        }
         claims
     }
 
@@ -338,30 +312,27 @@ impl Datum {
         // A replica checks no limit. It counts the list if it becomes the owner.
         self.meter = ListMeter::default();
         if let [claim] = &*replicated
-            && self.extras.is_none()
+            && self.contested.is_empty()
             && self.awaited_count == 0
             && !(claim.is_superseded || claim.is_held || claim.publisher.awaits_client())
         {
             let old = self.publishers.put(Arc::clone(&claim.publisher));
-            return (old, replicated.into_iter().next().map(|it| it.publisher));
+            return (old, replicated.into_iter().next().map(|claim| claim.publisher));
         }
         let old = self.publishers.remove(register_id);
-        if let Some(extras) = &mut self.extras {
-            extras.hidden.remove(register_id);
-            extras.held.remove(register_id);
-        }
+        self.contested.take(register_id, None, &mut self.meter);
         let mut claims = Claims::default();
         for claim in replicated {
             claims.add(Claim::from_replicated(claim));
         }
-        let new = self.elect_and_hide(register_id, claims);
-        let new: Option<Arc<Publisher>> = new.map(Arc::from);
+        let new = self.contested.elect(register_id, claims, &mut self.meter);
         if let Some(new) = &new {
             self.publishers.put(Arc::clone(new));
+            self.awaited_count += u32::from(new.awaits_client());
         }
-        let awaits = |it: &Option<Arc<Publisher>>| it.iter().any(|it| it.awaits_client());
-        self.awaited_count += u32::from(awaits(&new));
-        self.awaited_count -= u32::from(awaits(&old));
+        if let Some(old) = &old {
+            self.awaited_count -= u32::from(old.awaits_client());
+        }
         (old, new)
     }
 
@@ -374,87 +345,59 @@ impl Datum {
     /// Drops the interested sessions, the pending changes and the timer of a hold. From here on,
     /// only the next owner changes the list.
     pub(super) fn end_ownership(&mut self) {
-        if let Some(extras) = &mut self.extras {
-            extras.held_until = None;
-        }
-        self.interests = None;
+        self.contested.stop_hold_timer();
+        self.interested = InterestedSessions::default();
         self.notified = self.version;
     }
 
     /// The ids with hidden or held claims. The end of a hold can change only these.
     pub(super) fn contested_ids(&self) -> Vec<RegisterId> {
-        let extras = self.extras.iter();
-        extras.flat_map(|extras| extras.hidden.keys().chain(&extras.held).cloned()).collect()
+        self.contested.ids().cloned().collect()
     }
 
     /// Whether any claim is held, listed or hidden.
     pub(super) fn has_held(&self) -> bool {
-        let extras = self.extras.as_ref();
-        extras.is_some_and(|extras| {
-            !extras.held.is_empty() || extras.hidden.values().any(Claims::has_held)
-        })
+        self.contested.has_held()
     }
 
     /// Whether removing this session's claim would remove the id from the list.
     pub(super) fn would_lose(&self, register_id: &RegisterId, holder: Holder) -> bool {
         let listed = self.find(register_id);
-        let hidden = self.extras.as_ref().and_then(|extras| extras.hidden.get(register_id));
+        let hidden = self.contested.hidden_of(register_id);
         listed.is_some_and(|listed| listed.holder.is_same_session(holder))
             && hidden.is_none_or(|hidden| !hidden.has_other_than(holder))
     }
 
     /// When the held publishers are removed.
     pub(super) fn held_until(&self) -> Option<Instant> {
-        self.extras.as_ref().and_then(|extras| extras.held_until)
+        self.contested.held_until()
     }
 
     pub(super) fn hold_until(&mut self, until: Instant) {
-        self.extras().held_until = Some(until);
+        self.contested.hold_until(until);
     }
 
     /// Removes all held claims. An id stays listed if another session claims it.
     pub(super) fn end_holds(&mut self) -> Vec<ListChange> {
-        let Some(extras) = &mut self.extras else {
-            return Vec::new();
-        };
-        extras.held_until = None;
-        for claims in extras.hidden.values_mut() {
-            claims.publishers().for_each(|it| self.meter.remove(it));
-            claims.end_holds();
-            claims.publishers().for_each(|it| self.meter.add(it));
-        }
-        extras.hidden.retain(|_, claims| !claims.is_empty());
-        let held = extras.held.clone();
+        let held = self.contested.end_hidden_holds(&mut self.meter);
         let list_changes =
             held.iter().map(|id| self.update_claims(id, Claims::end_holds)).collect();
-        self.drop_extras_if_empty();
+        self.contested.free_if_empty();
         list_changes
     }
 
     /// Removes the awaited publisher that the previous process of this client registered under
     /// another id.
     pub(super) fn remove_predecessor(&mut self, publisher: &Publisher) -> ListChange {
-        let previous = self.find_predecessor(publisher);
-        previous.map_or(ListChange::Unchanged, |previous| self.remove_awaited(&previous))
-    }
-
-    fn find_predecessor(&mut self, publisher: &Publisher) -> Option<RegisterId> {
-        let mut index = match self.extras().predecessors.take() {
-            Some(index) => index,
-            None => PredecessorIndex::new(self.awaited()),
-        };
-        let publishers = &self.publishers;
-        let previous = index.find(publisher, |id| publishers.find(id));
-        self.extras().predecessors = Some(index);
-        previous
+        match self.contested.find_predecessor(publisher, &self.publishers) {
+            Some(previous) => self.remove_awaited(&previous),
+            None => ListChange::Unchanged,
+        }
     }
 
     /// Drops the index of awaited publishers, once none is left.
     pub(super) fn drop_predecessor_index(&mut self) {
-        if let Some(extras) = &mut self.extras {
-            extras.predecessors = None;
-        }
-        self.drop_extras_if_empty();
+        self.contested.drop_predecessor_index();
     }
 
     /// Removes an awaited publisher. Its id stays listed if a session claims it.
@@ -476,60 +419,9 @@ impl Datum {
         }
     }
 
-    /// Whether any claim is hidden.
-    fn has_hidden(&self) -> bool {
-        self.extras.as_ref().is_some_and(|extras| !extras.hidden.is_empty())
-    }
-
-    fn extras(&mut self) -> &mut DatumExtras {
-        self.extras.get_or_insert_default()
-    }
-
-    fn drop_extras_if_empty(&mut self) {
-        self.extras.take_if(|extras| {
-            extras.hidden.is_empty() && extras.held.is_empty() && extras.predecessors.is_none()
-        });
-    }
-
-    fn hide(&mut self, publisher: Arc<Publisher>) {
-        let register_id = publisher.register_id.clone();
-        let mut claims = self.take_hidden(&register_id);
-        claims.add(Claim::new(publisher, false));
-        self.insert_hidden(register_id, claims);
-    }
-
-    fn take_hidden(&mut self, register_id: &RegisterId) -> Claims {
-        let extras = self.extras.as_mut();
-        let claims =
-            extras.and_then(|extras| extras.hidden.remove(register_id)).unwrap_or_default();
-        claims.publishers().for_each(|it| self.meter.remove(it));
-        claims
-    }
-
-    fn insert_hidden(&mut self, register_id: RegisterId, claims: Claims) {
-        claims.publishers().for_each(|it| self.meter.add(it));
-        self.extras().hidden.insert(register_id, claims);
-    }
-
-    /// Returns the claim that wins an id, and keeps the others as hidden claims.
-    fn elect_and_hide(&mut self, register_id: &RegisterId, mut claims: Claims) -> Option<Claim> {
-        let winner = claims.elect();
-        if winner.as_ref().is_some_and(|it| it.is_held) {
-            self.extras().held.insert(register_id.clone());
-        }
-        if claims.is_empty() {
-            self.drop_extras_if_empty()
-        } else {
-            self.insert_hidden(register_id.clone(), claims)
-        }
-        winner
-    }
-
     /// Whether this id has hidden claims, or its listed publisher is held.
     pub(super) fn is_contested(&self, register_id: &RegisterId) -> bool {
-        self.extras.as_ref().is_some_and(|extras| {
-            extras.hidden.contains_key(register_id) || extras.held.contains(register_id)
-        })
+        self.contested.contains(register_id)
     }
 
     /// Edits the claims to an id, and lists the one that wins afterwards.
@@ -539,15 +431,9 @@ impl Datum {
         change: impl FnOnce(&mut Claims),
     ) -> ListChange {
         let old = self.publishers.find(register_id).cloned();
-        let mut claims = self.take_hidden(register_id);
-        let extras = self.extras.as_mut();
-        let was_held = extras.is_some_and(|extras| extras.held.remove(register_id));
-        if let Some(old) = &old {
-            claims.add(Claim::new(Arc::clone(old), was_held));
-        }
+        let mut claims = self.contested.take(register_id, old.as_ref(), &mut self.meter);
         change(&mut claims);
-        let new = self.elect_and_hide(register_id, claims);
-        match (old, new.map(Arc::from)) {
+        match (old, self.contested.elect(register_id, claims, &mut self.meter)) {
             (None, None) => ListChange::Unchanged,
             (Some(old), Some(new)) if Arc::ptr_eq(&old, &new) => ListChange::Unchanged,
             (Some(old), None) => {
@@ -569,7 +455,7 @@ impl Datum {
         match old {
             Some(old) if old.looks_the_same_as(&new) => ListChange::HolderMoved { old, new },
             old => {
-                self.record_change(|| DatumChange::Put(Arc::clone(&new)));
+                self.interested.record(|| DatumChange::Put(Arc::clone(&new)));
                 ListChange::Put { old, new }
             }
         }
@@ -577,15 +463,8 @@ impl Datum {
 
     fn record_removal(&mut self, old: Arc<Publisher>) -> ListChange {
         self.meter.remove(&old);
-        self.record_change(|| DatumChange::Removed(old.register_id.clone()));
+        self.interested.record(|| DatumChange::Removed(old.register_id.clone()));
         ListChange::Removed { old }
-    }
-
-    /// Records a change for the next notice, if any session is interested.
-    fn record_change(&mut self, change: impl FnOnce() -> DatumChange) {
-        if let Some(interests) = &mut self.interests {
-            interests.changes.push(change());
-        }
     }
 
     /// A datum replayed from the journal. All its publishers await their clients.
@@ -602,7 +481,7 @@ impl Datum {
 
     /// The publishers that still await their client.
     pub(super) fn awaited(&self) -> impl Iterator<Item = &Arc<Publisher>> {
-        self.publishers.iter().filter(|it| it.awaits_client())
+        self.publishers.iter().filter(|claim| claim.awaits_client())
     }
 
     /// Sets the next version. Returns true for the first change since the last notice.
@@ -613,38 +492,20 @@ impl Datum {
     }
 
     pub(super) fn add_interest(&mut self, session: NodeCore) {
-        // The first session gets the whole list, so only later changes need to be recorded.
-        let interests = self.interests.get_or_insert_with(|| {
-            Box::new(DatumInterests {
-                sessions: Vec::with_capacity(1),
-                changes: Vec::new(),
-                changes_from: self.version,
-            })
-        });
-        if !interests.sessions.contains(&session) {
-            interests.sessions.push(session);
-        }
+        self.interested.add(session, self.version);
     }
 
     pub(super) fn remove_interest(&mut self, session: NodeCore) {
-        self.interests.take_if(|interests| {
-            let interested = &mut interests.sessions;
-            interested.retain(|interested| *interested != session);
-            interested.is_empty()
-        });
+        self.interested.retain(|interested| *interested != session);
     }
 
     /// Unsubscribes all session cores of a node.
     pub(super) fn remove_interest_of(&mut self, node: NodeId) {
-        self.interests.take_if(|interests| {
-            let interested = &mut interests.sessions;
-            interested.retain(|interested| interested.node != node);
-            interested.is_empty()
-        });
+        self.interested.retain(|interested| interested.node != node);
     }
 
     pub(super) fn has_interest(&self) -> bool {
-        self.interests.is_some()
+        !self.interested.is_empty()
     }
 
     pub(super) fn was_never_published(&self) -> bool {
@@ -653,7 +514,7 @@ impl Datum {
 
     /// Whether the datum has no publisher, no hidden claim and no interested session.
     pub(super) fn is_unused(&self) -> bool {
-        self.publishers.is_empty() && !self.has_hidden() && !self.has_interest()
+        self.publishers.is_empty() && !self.contested.has_hidden() && !self.has_interest()
     }
 
     pub(super) fn can_be_dropped(&self) -> bool {
@@ -682,19 +543,6 @@ impl Datum {
     /// Emits one notice per interested session, with the changes since the last one.
     pub(super) fn notify(&mut self, data_info_id: &DataInfoId, out: &mut Vec<Effect>) {
         self.notified = self.version;
-        let Some(interests) = &mut self.interests else {
-            return;
-        };
-        let from = std::mem::replace(&mut interests.changes_from, self.version);
-        let changes: Arc<[DatumChange]> = std::mem::take(&mut interests.changes).into();
-        out.extend(interests.sessions.iter().map(|&session| Effect::ToSession {
-            session,
-            message: ToSession::Notice {
-                data_info_id: data_info_id.clone(),
-                from,
-                to: self.version,
-                changes: Arc::clone(&changes),
-            },
-        }));
+        self.interested.notify(data_info_id, self.version, out);
     }
 }

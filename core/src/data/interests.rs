@@ -43,7 +43,7 @@ impl<'a, T: Topology> InterestHandler<'a, T> {
             // a service unknown to a single node, which may have lost it.
             writer.renew(now, data_info_id);
         }
-        if may_be_older && let Some(withheld) = &mut writer.state.retention.withheld {
+        if may_be_older && let Some(withheld) = writer.state.retention.recovery.withheld_mut() {
             return withheld.defer(interest);
         }
         if writer.state.may_have_evicted(now.monotonic, data_info_id) {
@@ -97,7 +97,7 @@ impl<'a, T: Topology> InterestHandler<'a, T> {
         let state = &mut *self.writer.state;
         let pending = &mut state.outbox.interests;
         pending.retain(|interest| !interest.matches(session, data_info_id));
-        if let Some(withheld) = &mut state.retention.withheld {
+        if let Some(withheld) = state.retention.recovery.withheld_mut() {
             withheld.cancel(session, data_info_id);
         }
         self.writer.topology.cancel_interest(session, data_info_id);

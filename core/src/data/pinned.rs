@@ -65,7 +65,7 @@ impl PinnedDatums {
 impl Data {
     /// Keeps the current lists, and answers requests for copies with them until [`Self::unpin_lists`].
     pub(crate) fn pin_lists(&mut self) {
-        if self.is_frozen() || self.state.retention.withheld.is_some() {
+        if self.is_frozen() || self.state.retention.recovery.is_withholding() {
             return self.pin_no_lists();
         }
         let covered = match (&self.cluster, self.state.datums.slot_count()) {

@@ -1,13 +1,54 @@
-//! Keeps publishers listed for a grace period after a restart or a lost session, so that lists do not
-//! shrink while their clients reconnect. They leave by the rule of [`crate::expiry`].
+//! The life of a registration at its owner. Publishers stay listed for a while without their clients, so that lists do
+//! not shrink while those reconnect.
+//!
+//! # States of a registration
+//!
+//! Each session's registration of an id is a *claim*, and [`super::claims`] chooses the one that is listed. The state of a
+//! claim follows from its record and the slot table, so a replica has it too. Only a complete owner runs the timers.
+//!
+//! | State | The claim | Its timer |
+//! |---|---|---|
+//! | Live | Belongs to a session in the table, or is a persistent instance | None |
+//! | Held | Belongs to one of many connections that closed at once | [`protection`] |
+//! | Retained | Belongs to a session that has left the table | [`lost_sessions`] |
+//! | Awaited | Has no session, and the default lifetime | [`comeback`] |
+//! | Counting down | Has no session, and a lifetime of its own | [`countdowns`] |
+//! | Removed | Is gone. A tombstone hides its late messages | [`empty_datums`], for the version of an empty list |
+//!
+//! | From | Event | To |
+//! |---|---|---|
+//! | Any | The client registers | Live. At another node that is a second claim, and a held or retained one keeps its timer |
+//! | Live | Its session removes it | Removed, or held if the list would lose over half of its publishers |
+//! | Live | Its session leaves the table | Retained |
+//! | Any that is listed | The owner loads it from a journal | Awaited, or counting down if it has a lifetime of its own |
+//! | Retained | The timer expires for a listed lease whose TTL is longer | Counting down |
+//! | Held, retained, awaited, counting down | The timer expires | Removed |
+//! | Retained, awaited, counting down | The client [deregisters](deregistration) or replaces it, or its key is [revoked](revocation) | Removed |
+//! | Awaited, counting down | An operator disables the client | Removed |
+//!
+//! Obstacles postpone all timers but that of a hold, by the rule of [`crate::expiry`].
+//!
+//! # States of a shard
+//!
+//! [`Retention`] has three, and each changes independently of the others.
+//!
+//! | State | Transitions |
+//! |---|---|
+//! | [`Clock`] | It stops while an operator pauses grace periods or no session node is left, and then only holds expire |
+//! | [`ComebackPhase`] | `Idle` to `Pending` when a journal is loaded, and to `Running` when clients can connect. In a cluster, `Idle` to `Running` at a takeover with awaited claims, or when the first session node returns. Back to `Idle` at its expiry |
+//! | [`Recovery`] | After a power loss it withholds lists and renews their versions, until both are done |
+//!
+//! [`invariants`] checks that every claim has the timer of its state.
 
 mod comeback;
 pub(super) mod countdowns;
 pub(super) mod deregistration;
 pub(super) mod empty_datums;
 pub(super) mod expiry;
+mod invariants;
 mod lost_sessions;
 pub(super) mod protection;
+mod recovery;
 pub(super) mod restart;
 pub(super) mod revocation;
 mod withheld;
@@ -22,32 +63,64 @@ use crate::machine::{Instant, Now, earliest};
 use crate::meta::membership::AbsentNode;
 use crate::model::names::DataInfoId;
 use crate::model::publisher::{Holder, Publisher};
-use crate::model::version::DatumVersion;
 
 use super::capacity::ShardCapacity;
 use super::datum::Datum;
 use super::journal::Journal;
 use super::store::DatumStore;
-use comeback::Comeback;
+use comeback::{Comeback, ComebackPhase, Outage};
 use countdowns::Countdowns;
 use deregistration::DeregisteredClaims;
 use lost_sessions::LostSessions;
+use recovery::Recovery;
 use withheld::WithheldLists;
+
+/// Whether time counts toward grace periods.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Clock {
+    Running,
+    /// An operator has paused the expiry of grace periods.
+    Paused,
+    /// The cluster has no session node, so no client can be heard.
+    InOutage,
+    PausedInOutage,
+}
+
+impl Clock {
+    fn with_pause(self, is_paused: bool) -> Self {
+        match self {
+            Self::Running | Self::Paused if is_paused => Self::Paused,
+            Self::Running | Self::Paused => Self::Running,
+            Self::InOutage | Self::PausedInOutage if is_paused => Self::PausedInOutage,
+            Self::InOutage | Self::PausedInOutage => Self::InOutage,
+        }
+    }
+
+    fn with_table(self, table: &SlotTable) -> Self {
+        let has_sessions = !table.sessions().is_empty();
+        match self {
+            Self::Running | Self::InOutage if has_sessions => Self::Running,
+            Self::Running | Self::InOutage => Self::InOutage,
+            Self::Paused | Self::PausedInOutage if has_sessions => Self::Paused,
+            Self::Paused | Self::PausedInOutage => Self::PausedInOutage,
+        }
+    }
+
+    fn is_in_outage(self) -> bool {
+        matches!(self, Self::InOutage | Self::PausedInOutage)
+    }
+}
 
 /// The restart and grace period state of a shard.
 #[derive(Debug)]
 pub(super) struct Retention {
+    clock: Clock,
+    comeback: ComebackPhase,
+    pub(super) recovery: Recovery,
     pub(super) obstacles: Obstacles,
-    /// The cluster has no session node, so no client can be heard, and no time counts.
-    is_in_outage: bool,
-    /// A single node has restored its lists, but clients cannot reach it yet.
-    is_comeback_pending: bool,
-    comeback: Option<Comeback>,
     /// The services that still list publishers of a comeback that has ended.
     expired_services: Vec<DataInfoId>,
     countdowns: Countdowns,
-    /// The requests for lists, while lists are withheld after a power loss.
-    pub(super) withheld: Option<WithheldLists>,
     pub(super) lost_sessions: LostSessions,
     pub(super) deregistered: DeregisteredClaims,
     /// How long the publishers of a session node stay listed after it is gone.
@@ -58,33 +131,23 @@ pub(super) struct Retention {
     awaited_count: usize,
     /// The restart grace period does not end before this time, because publishers are still returning.
     returning_until: Instant,
-    /// An operator has paused the expiry of grace periods.
-    is_paused: bool,
-    /// Versions up to this one may have been pushed but lost in a crash.
-    uncertain_through: DatumVersion,
-    /// The next index in the scan that gives those lists new versions.
-    renew_cursor: Option<usize>,
 }
 
 impl Default for Retention {
     fn default() -> Self {
         Self {
+            clock: Clock::Running,
+            comeback: ComebackPhase::Idle,
+            recovery: Recovery::default(),
             obstacles: Obstacles::default(),
-            is_in_outage: false,
-            is_comeback_pending: false,
-            comeback: None,
             expired_services: Vec::new(),
             countdowns: Countdowns::default(),
-            withheld: None,
             lost_sessions: LostSessions::default(),
             deregistered: DeregisteredClaims::default(),
             session_grace: limits::GRACE,
             return_grace: limits::RESTART_GRACE,
             awaited_count: 0,
             returning_until: Instant::default(),
-            is_paused: false,
-            uncertain_through: DatumVersion::new(0),
-            renew_cursor: None,
         }
     }
 }
@@ -99,7 +162,7 @@ impl Retention {
     }
 
     pub(super) fn set_paused(&mut self, is_paused: bool) {
-        self.is_paused = is_paused;
+        self.clock = self.clock.with_pause(is_paused);
     }
 
     pub(super) fn awaited_count(&self) -> usize {
@@ -121,7 +184,7 @@ impl Retention {
     /// Stops counting the awaited publishers of a datum that leaves this shard.
     pub(super) fn remove_datum(&mut self, datum: &Datum, capacity: &mut ShardCapacity) {
         self.awaited_count -= datum.awaited_count as usize;
-        datum.awaited().for_each(|it| capacity.release_awaited(it.weight()));
+        datum.awaited().for_each(|claim| capacity.release_awaited(claim.weight()));
     }
 
     /// An awaited publisher has returned. Its client may be about to register more.
@@ -133,7 +196,9 @@ impl Retention {
     /// After an outage of the session nodes, a publisher has returned when another session claims it.
     #[inline]
     pub(super) fn on_holder_moved(&mut self, now: Now, from: Holder, to: Holder) {
-        if self.comeback.is_some_and(|it| it.awaits_sessions) && !from.is_same_session(to) {
+        if let ComebackPhase::Running(Comeback { outage: Outage::SessionTier, .. }) = self.comeback
+            && !from.is_same_session(to)
+        {
             self.on_publisher_returned(now);
         }
     }
@@ -141,87 +206,89 @@ impl Retention {
     fn start_comeback(
         &mut self,
         now: Instant,
+        outage: Outage,
         awaited: usize,
         datums: &DatumStore,
-    ) -> &mut Comeback {
+    ) {
         self.stop_comeback();
         for (service, datum) in datums.iter() {
             self.countdowns.schedule_all(now, service, datum);
         }
         // The end of a shorter comeback would release the withheld lists early.
-        let withheld_for = limits::WITHHELD_AFTER_POWER_LOSS * u32::from(self.withheld.is_some());
-        self.comeback.insert(Comeback::new(now + self.return_grace.max(withheld_for), awaited))
+        let length = if self.recovery.is_withholding() {
+            self.return_grace.max(limits::WITHHELD_AFTER_POWER_LOSS)
+        } else {
+            self.return_grace
+        };
+        self.comeback = ComebackPhase::Running(Comeback::new(now + length, outage, awaited));
     }
 
     fn stop_comeback(&mut self) {
-        (self.comeback, self.is_comeback_pending) = (None, false);
+        self.comeback = ComebackPhase::Idle;
         self.expired_services.clear();
         self.countdowns = Countdowns::default();
     }
 
     pub(super) fn start_restart_grace(&mut self, now: Instant, datums: &DatumStore) {
-        if self.is_comeback_pending {
-            self.start_comeback(now, self.awaited_count, datums);
+        if matches!(self.comeback, ComebackPhase::Pending) {
+            self.start_comeback(now, Outage::Restart, self.awaited_count, datums);
         }
-        if let Some(withheld) = &mut self.withheld {
+        if let Some(withheld) = self.recovery.withheld_mut() {
             withheld.start(now);
         }
     }
 
     /// When withheld lists are released, or something is due for an awaited publisher.
     pub(super) fn restart_timeout(&self) -> Option<Instant> {
-        let withheld = self.withheld.as_ref().and_then(WithheldLists::deadline);
+        let withheld = self.recovery.withheld().and_then(WithheldLists::deadline);
         earliest([withheld, self.awaited_timeout()])
     }
 
     fn awaited_timeout(&self) -> Option<Instant> {
-        if !self.is_time_running() {
+        if self.clock != Clock::Running {
             return None;
         }
         if !self.expired_services.is_empty() {
             return Some(Instant::default());
         }
-        let comeback = self.comeback.map(|it| it.expiry(self.obstacles));
+        let comeback = self.comeback.running().map(|comeback| comeback.expiry(self.obstacles));
         earliest([comeback, self.countdowns.next_timeout(self.obstacles)])
-    }
-
-    fn is_time_running(&self) -> bool {
-        !self.is_paused && !self.is_in_outage
     }
 
     /// Describes the missing publishers while the restart grace period is extended.
     pub(super) fn degraded_reason(&self) -> Option<String> {
-        let (left, replayed) =
-            (self.awaited_count, self.comeback.filter(|it| it.is_extended)?.awaited);
-        Some(format!("{left} of {replayed} publishers have not registered again since the restart"))
+        let ComebackPhase::Running(Comeback { is_extended: true, awaited, .. }) = self.comeback
+        else {
+            return None;
+        };
+        let left = self.awaited_count;
+        Some(format!("{left} of {awaited} publishers have not registered again since the restart"))
     }
 
     /// Whether the scan that renews uncertain lists can make progress.
     pub(super) fn can_renew(&self, datums: &DatumStore, journal: &Journal) -> bool {
-        let cursor = self.renew_cursor.filter(|_| journal.is_ready());
-        cursor.is_some_and(|index| datums.next_from(index).is_some() || self.withheld.is_none())
+        self.recovery.can_renew(datums) && journal.is_ready()
     }
 
     /// Stops all that would change the replayed lists before [`Self::enter_cluster`].
     pub(super) fn await_cluster(&mut self) {
         self.stop_comeback();
-        self.renew_cursor = None;
-        if let Some(withheld) = &mut self.withheld {
+        self.recovery.stop_renewing();
+        if let Some(withheld) = self.recovery.withheld_mut() {
             withheld.suspend();
         }
     }
 
     /// Drops the restart state of a single node. In a cluster, grace periods start and replayed
-    /// lists get new versions when their slot is complete. Replicated lists are not uncertain.
+    /// lists get new versions when their slot is complete.
     pub(super) fn enter_cluster(&mut self, now: Instant, table: &SlotTable) {
-        self.is_in_outage = table.sessions().is_empty();
+        self.clock = self.clock.with_table(table);
         self.stop_comeback();
         // A cluster node accepts clients only from here on.
-        if let Some(withheld) = &mut self.withheld {
+        if let Some(withheld) = self.recovery.withheld_mut() {
             withheld.start(now);
         }
-        self.renew_cursor = None;
-        self.uncertain_through = self.uncertain_through.min(DatumVersion::UNKNOWN);
+        self.recovery.enter_cluster();
         self.lost_sessions = LostSessions::default();
     }
 
@@ -237,14 +304,15 @@ impl Retention {
         if previous.sessions() != table.sessions() {
             self.lost_sessions.prune(now, table);
         }
-        let sessions = previous.sessions().iter();
-        for lost in sessions.filter(|it| table.session(it.node) != Some(it.incarnation)) {
-            self.lost_sessions.on_lost(now, lost, self.session_grace);
-            datums.for_each_mut(|datum| datum.remove_interest_of(lost.node));
+        for session in previous.sessions() {
+            if table.session(session.node) != Some(session.incarnation) {
+                self.lost_sessions.on_lost(now, session, self.session_grace);
+                datums.for_each_mut(|datum| datum.remove_interest_of(session.node));
+            }
         }
-        if std::mem::replace(&mut self.is_in_outage, table.sessions().is_empty())
-            && !self.is_in_outage
-        {
+        let was_in_outage = self.clock.is_in_outage();
+        self.clock = self.clock.with_table(table);
+        if was_in_outage && !self.clock.is_in_outage() {
             self.on_outage_ended(now, table, datums);
         }
     }
@@ -253,9 +321,9 @@ impl Retention {
     fn on_outage_ended(&mut self, now: Instant, table: &SlotTable, datums: &DatumStore) {
         self.lost_sessions.on_outage_ended(now, self.return_grace);
         let listed = datums.iter().flat_map(|(_, datum)| datum.publishers().iter());
-        let awaited = listed.filter(|it| GraceGroup::of(it.holder).is_down(table)).count();
+        let awaited = listed.filter(|claim| GraceGroup::of(claim.holder).is_down(table)).count();
         if awaited > 0 {
-            self.start_comeback(now, awaited, datums).awaits_sessions = true;
+            self.start_comeback(now, Outage::SessionTier, awaited, datums);
         }
     }
 
@@ -268,9 +336,12 @@ impl Retention {
         datums: &DatumStore,
     ) -> Option<SlotDeadlines> {
         let mut deadlines = self.lost_sessions.export(now, slot, table, datums);
-        let comeback = self.comeback.filter(|_| awaited_in(slot, datums) > 0);
-        deadlines.replayed = comeback.map(|it| it.export(now, self.obstacles));
-        (deadlines != SlotDeadlines::default()).then_some(deadlines)
+        if let ComebackPhase::Running(comeback) = self.comeback
+            && awaited_in(slot, datums) > 0
+        {
+            deadlines.replayed = Some(comeback.export(now, self.obstacles));
+        }
+        if deadlines == SlotDeadlines::default() { None } else { Some(deadlines) }
     }
 
     /// Continues the grace periods in a slot that this node has taken over.
@@ -287,13 +358,15 @@ impl Retention {
         if awaited == 0 {
             return;
         }
-        let comeback = self
-            .comeback
-            .get_or_insert(inherited.unwrap_or(Comeback::new(now + self.return_grace, 0)));
+        let mut comeback = match (self.comeback.running(), inherited) {
+            (Some(comeback), _) | (None, Some(comeback)) => comeback,
+            (None, None) => Comeback::new(now + self.return_grace, Outage::Restart, 0),
+        };
         comeback.awaited += awaited;
         if let Some(inherited) = inherited {
             comeback.merge(now, self.return_grace, inherited);
         }
+        self.comeback = ComebackPhase::Running(comeback);
         for service in datums.ids_in_slot(slot) {
             if let Some(datum) = datums.get(&service) {
                 self.countdowns.schedule_all(now, &service, datum);
@@ -303,10 +376,13 @@ impl Retention {
 
     /// When the next grace period of a lost session ends.
     pub(super) fn cluster_timeout(&self) -> Option<Instant> {
-        self.lost_sessions.next_timeout(self.obstacles).filter(|_| self.is_time_running())
+        match self.clock {
+            Clock::Running => self.lost_sessions.next_timeout(self.obstacles),
+            Clock::Paused | Clock::InOutage | Clock::PausedInOutage => None,
+        }
     }
 }
 
 fn awaited_in(slot: Slot, datums: &DatumStore) -> usize {
-    datums.in_slot(slot).map(|it| it.awaited_count as usize).sum()
+    datums.in_slot(slot).map(|datum| datum.awaited_count as usize).sum()
 }

@@ -219,6 +219,9 @@ impl SimWorld {
         if let Err(what) = self.core(node, core).gateway.table.check_lease_invariants() {
             self.report(format!("n{}: {what}", node + 1));
         }
+        if let Err(what) = self.core(node, core).engine.data().check_invariants() {
+            self.report(format!("n{}: {what}", node + 1));
+        }
         true
     }
 

@@ -48,7 +48,8 @@ pub(super) fn usable_copy(
     if !state.persistent.are_all_in(&service, datum) {
         return None;
     }
-    let is_recovering = state.retention.withheld.is_some() || now < cluster.owners_withhold_until;
+    let is_recovering =
+        state.retention.recovery.is_withholding() || now < cluster.owners_withhold_until;
     if is_recovering && (is_empty || datum.is_some_and(|it| it.awaited_count > 0)) {
         return None;
     }

@@ -11,6 +11,42 @@ use crate::expiry::Obstacles;
 use crate::limits::{self, ClientTimes};
 use crate::machine::Instant;
 
+/// Whether a shard waits for the clients of its awaited publishers.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ComebackPhase {
+    Idle,
+    /// A single node has restored its lists, but clients cannot reach it yet.
+    Pending,
+    Running(Comeback),
+}
+
+impl ComebackPhase {
+    #[inline]
+    pub(super) fn running(self) -> Option<Comeback> {
+        match self {
+            Self::Running(comeback) => Some(comeback),
+            Self::Idle | Self::Pending => None,
+        }
+    }
+}
+
+/// What a comeback follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outage {
+    /// The lists were loaded from journals.
+    Restart,
+    /// All session nodes were down, so the clients of lost sessions are awaited too.
+    SessionTier,
+}
+
+/// Where a comeback began.
+#[derive(Clone, Copy, Debug)]
+enum Origin {
+    ThisShard,
+    /// In at least one slot. `awaited` lacks the publishers that returned there.
+    PreviousOwner,
+}
+
 /// The comeback of a shard. All its slots share it, because its obstacles depend on all of them.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Comeback {
@@ -19,32 +55,23 @@ pub(super) struct Comeback {
     latest: Instant,
     /// The number of publishers that were awaited at the start, or at the takeovers.
     pub(super) awaited: usize,
-    /// It began at another owner, so `awaited` lacks the publishers that returned there.
-    is_inherited: bool,
-    /// It also awaits the clients of lost sessions, because all session nodes were down.
-    pub(super) awaits_sessions: bool,
+    origin: Origin,
+    pub(super) outage: Outage,
     /// Most publishers were missing at a deadline.
     pub(super) is_extended: bool,
 }
 
 impl Comeback {
-    pub(super) fn new(deadline: Instant, awaited: usize) -> Self {
+    pub(super) fn new(deadline: Instant, outage: Outage, awaited: usize) -> Self {
         let latest = deadline + ClientTimes::AFTER_OUTAGE.cap;
-        Self {
-            deadline,
-            latest,
-            awaited,
-            is_inherited: false,
-            awaits_sessions: false,
-            is_extended: false,
-        }
+        Self { deadline, latest, awaited, origin: Origin::ThisShard, outage, is_extended: false }
     }
 
     pub(super) fn inherited(now: Instant, sent: ReplayedDeadline) -> Self {
         Self {
             latest: sent.left_max.deadline(now),
-            is_inherited: true,
-            ..Self::new(sent.left.deadline(now), 0)
+            origin: Origin::PreviousOwner,
+            ..Self::new(sent.left.deadline(now), Outage::Restart, 0)
         }
     }
 
@@ -60,7 +87,7 @@ impl Comeback {
     pub(super) fn merge(&mut self, now: Instant, grace: Duration, inherited: Self) {
         let not_before = now + grace.min(limits::GRACE_AFTER_TAKEOVER_MIN);
         self.deadline = self.deadline.max(inherited.deadline).max(not_before);
-        self.is_inherited = true;
+        self.origin = Origin::PreviousOwner;
     }
 
     pub(super) fn expiry(self, obstacles: Obstacles) -> Instant {
@@ -71,6 +98,9 @@ impl Comeback {
 
     /// How many of the listed publishers had to return. The slots may not be those that the comeback began with.
     pub(super) fn expected_of(self, listed: usize) -> usize {
-        if self.is_inherited { listed } else { self.awaited.min(listed) }
+        match self.origin {
+            Origin::ThisShard => self.awaited.min(listed),
+            Origin::PreviousOwner => listed,
+        }
     }
 }

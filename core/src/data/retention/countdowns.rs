@@ -13,6 +13,7 @@ use slab::Slab;
 
 use crate::data::ShardWriter;
 use crate::data::datum::Datum;
+use crate::data::store::DatumStore;
 use crate::data::topology::Topology;
 use crate::expiry::{Deadlines, Obstacles};
 use crate::history::Cause;
@@ -54,6 +55,11 @@ impl Countdowns {
         }
     }
 
+    /// Whether this very record has a next step. It reads all countdowns.
+    pub(super) fn contains(&self, claim: &Arc<Publisher>) -> bool {
+        self.claims.iter().any(|(_, (_, scheduled))| Arc::ptr_eq(scheduled, claim))
+    }
+
     pub(super) fn next_timeout(&self, obstacles: Obstacles) -> Option<Instant> {
         let checkpoint = self.checkpoints.front().map(|&(at, _)| at);
         earliest([checkpoint, self.removals.next_expiry(obstacles)])
@@ -68,8 +74,10 @@ impl Countdowns {
         now: Instant,
         obstacles: Obstacles,
     ) -> Option<(DataInfoId, Arc<Publisher>)> {
-        let checkpoint = || Some(self.checkpoints.pop_front_if(|(at, _)| *at <= now)?.1);
-        let key = self.removals.pop_expired(now, obstacles).or_else(checkpoint)?;
+        let key = match self.removals.pop_expired(now, obstacles) {
+            Some(key) => key,
+            None => self.checkpoints.pop_front_if(|(at, _)| *at <= now)?.1,
+        };
         self.claims.try_remove(key)
     }
 }
@@ -100,16 +108,15 @@ pub(super) fn try_adopt(
     holder: Holder,
 ) -> bool {
     let waited = writer.state.retention.session_grace;
-    let claim = writer
-        .state
-        .datums
-        .get(service)
-        .filter(|it| it.would_lose(id, holder))
-        .and_then(|it| it.find(id));
-    let Some(claim) = claim.filter(|it| it.registered.lifetime().lease_left() > Some(waited))
-    else {
+    let Some(datum) = writer.state.datums.get(service) else {
         return false;
     };
+    let Some(claim) = datum.find(id) else {
+        return false;
+    };
+    if !datum.would_lose(id, holder) || claim.registered.lifetime().lease_left() <= Some(waited) {
+        return false;
+    }
     let lifetime = claim.registered.lifetime().after(waited);
     let awaited = Publisher { holder: Holder::RESTORED, ..claim.with_lifetime(lifetime) };
     replace(writer, now, service, awaited);
@@ -124,7 +131,8 @@ pub(in crate::data) fn on_lease_ended(
     id: &RegisterId,
     sender: NodeCore,
 ) {
-    if let Some(claim) = writer.state.datums.get(service).and_then(|it| it.find(id))
+    if let Some(datum) = writer.state.datums.get(service)
+        && let Some(claim) = datum.find(id)
         && claim.registered.lifetime().lease_left().is_some()
         && !claim.awaits_client()
         && writer.topology.session_of(claim.holder, sender).is_none()
@@ -143,12 +151,7 @@ pub(super) fn on_timeout(writer: &mut ShardWriter<'_, impl Topology>, now: Now) 
         else {
             return;
         };
-        let listed = writer
-            .state
-            .datums
-            .get(&service)
-            .and_then(|it| it.publishers().find(&claim.register_id));
-        if !listed.is_some_and(|it| Arc::ptr_eq(it, &claim))
+        if !is_listed(&writer.state.datums, &service, &claim)
             || !writer.topology.may_remove(&service)
         {
             continue;
@@ -174,6 +177,17 @@ pub(super) fn on_timeout(writer: &mut ShardWriter<'_, impl Topology>, now: Now) 
     }
 }
 
+/// Whether this very record is listed.
+fn is_listed(datums: &DatumStore, service: &DataInfoId, claim: &Arc<Publisher>) -> bool {
+    if let Some(datum) = datums.get(service)
+        && let Some(listed) = datum.publishers().find(&claim.register_id)
+    {
+        Arc::ptr_eq(listed, claim)
+    } else {
+        false
+    }
+}
+
 /// The unhealthy form of a Nacos instance whose heartbeat timeout and grace period have passed.
 fn unhealthy_if_overdue(lease: &Publisher, grace: Duration) -> Option<Boxes> {
     let left = lease.registered.lifetime().lease_left()?;
@@ -184,8 +198,10 @@ fn unhealthy_if_overdue(lease: &Publisher, grace: Duration) -> Option<Boxes> {
     let instance = Instance::parse(&lease.boxes.texts().flatten().next()?.to_string_lossy())?;
     let ttl = HeartbeatTimer::Removed.of(&instance).min(limits::NACOS_HEARTBEAT_EXPIRY_MAX);
     let is_overdue = ttl.saturating_sub(left) >= grace.max(HeartbeatTimer::Unhealthy.of(&instance));
-    let text = (is_overdue && instance.healthy)
-        .then(|| Instance { healthy: false, ..instance }.to_string())?;
+    if !is_overdue || !instance.healthy {
+        return None;
+    }
+    let text = Instance { healthy: false, ..instance }.to_string();
     Some([text.as_str()].into_iter().collect())
 }
 
@@ -200,7 +216,7 @@ fn replace(
         let (change, ()) = writer
             .state
             .sums
-            .track(service, datum, &id, |it| (it.replace_listed(Arc::new(publisher)), ()));
+            .track(service, datum, &id, |datum| (datum.replace_listed(Arc::new(publisher)), ()));
         writer.commit(now, service, change, Cause::HeartbeatTimeout);
     }
 }

@@ -5,12 +5,14 @@
 //! to a claim that hides its own replacement, because the clock of its node was ahead.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::exchange::{Removal, ToSession};
 use crate::cluster::resync;
 use crate::cluster::slots::SlotTable;
 use crate::data::claims::is_overdue_lease;
+use crate::data::store::DatumStore;
 use crate::data::topology::Topology;
 use crate::data::{Effect, ShardWriter};
 use crate::history::Cause;
@@ -38,7 +40,10 @@ impl Deregistration {
     ) -> Option<Self> {
         // With a successor, the client has registered again, and may have moved since.
         let is_final = cause == Cause::Deregistered && removal.successor.is_none();
-        (removal.holder.connect_id.is_gateway() && is_final).then(|| Self {
+        if !removal.holder.connect_id.is_gateway() || !is_final {
+            return None;
+        }
+        Some(Self {
             service: service.clone(),
             id: id.clone(),
             precedence: removal.precedence,
@@ -98,23 +103,21 @@ impl Deregistration {
     }
 
     fn is_gone<T: Topology>(&self, writer: &ShardWriter<'_, T>) -> bool {
-        writer
-            .state
-            .datums
-            .get(&self.service)
-            .is_none_or(|it| it.claims_to(&self.id).next().is_none())
+        claims_to(&writer.state.datums, &self.service, &self.id).next().is_none()
     }
 
     /// The claims that may be from before it. A persistent instance at the same address stays.
     fn older_claims<T: Topology>(&self, writer: &ShardWriter<'_, T>) -> Vec<(Holder, Precedence)> {
         let is_unclaimed = self.precedence == Precedence::UNCLAIMED;
-        let datum = writer.state.datums.get(&self.service).into_iter();
-        datum
-            .flat_map(|it| it.claims_to(&self.id))
-            .filter(|it| it.holder != Holder::OWNER)
-            .filter(|it| is_unclaimed || it.precedence.timestamp <= self.latest_timestamp())
-            .map(|it| (it.holder, it.precedence))
-            .collect()
+        let mut older = Vec::new();
+        for claim in claims_to(&writer.state.datums, &self.service, &self.id) {
+            let may_be_older =
+                is_unclaimed || claim.precedence.timestamp <= self.latest_timestamp();
+            if claim.holder != Holder::OWNER && may_be_older {
+                older.push((claim.holder, claim.precedence));
+            }
+        }
+        older
     }
 
     /// Removes the claims of sessions that are down. Any other session knows its connections, and decides itself.
@@ -194,13 +197,15 @@ pub(in crate::data) fn end_outdated_claims<T: Topology>(
         backdated_ms < limits::DEREGISTRATION_SKEW_MS
             || lost_for(holder) > Some(Duration::from_millis(backdated_ms.unsigned_abs()))
     };
-    let datum = writer.state.datums.get(service).into_iter();
-    let outdated: Vec<_> = datum
-        .flat_map(|it| it.claims_to(&hidden.register_id))
-        .filter(|it| it.holder != Holder::OWNER && it.precedence > hidden.precedence)
-        .filter(|it| is_older(it.holder))
-        .map(|it| (it.holder, it.precedence, it.looks_the_same_as(hidden)))
-        .collect();
+    let mut outdated = Vec::new();
+    for claim in claims_to(&writer.state.datums, service, &hidden.register_id) {
+        if claim.holder != Holder::OWNER
+            && claim.precedence > hidden.precedence
+            && is_older(claim.holder)
+        {
+            outdated.push((claim.holder, claim.precedence, claim.looks_the_same_as(hidden)));
+        }
+    }
     let sender = NodeCore { node: hidden.holder.node, core: connection.core };
     // A request that has waited for a link is not backdated, and its client may be connected to the other session by now.
     let age_ms = now.wall_ms.saturating_sub(hidden.precedence.timestamp.unsigned_abs());
@@ -237,8 +242,7 @@ pub(in crate::data) fn report_superseded<T: Topology>(
     sender: NodeCore,
     out: &mut Vec<Effect>,
 ) {
-    let datum = writer.state.datums.get(service).into_iter();
-    for claim in datum.flat_map(|it| it.claims_to(id)) {
+    for claim in claims_to(&writer.state.datums, service, id) {
         if sender.node != { claim.holder.node }
             && removal.supersedes_version_of(claim.precedence)
             && let Some(session) = writer.topology.session_of(claim.holder, sender)
@@ -251,6 +255,14 @@ pub(in crate::data) fn report_superseded<T: Topology>(
             writer.topology.route(Effect::ToSession { session, message }, out);
         }
     }
+}
+
+fn claims_to<'a>(
+    datums: &'a DatumStore,
+    service: &DataInfoId,
+    id: &'a RegisterId,
+) -> impl Iterator<Item = &'a Arc<Publisher>> + use<'a> {
+    datums.get(service).into_iter().flat_map(move |datum| datum.claims_to(id))
 }
 
 /// A claim that ends with a deregistration or a replacement, if it has no connection.
@@ -267,12 +279,14 @@ pub(in crate::data) struct DeregisteredClaim {
 impl DeregisteredClaim {
     /// Removes it, unless its client has registered again. Its session is down.
     pub(in crate::data) fn end<T: Topology>(self, writer: &mut ShardWriter<'_, T>, now: Now) {
-        let is_unchanged = writer.state.datums.get(&self.service).is_some_and(|datum| {
-            let claims = || datum.claims_to(&self.id);
-            claims().any(|it| (it.holder, it.precedence) == (self.holder, self.precedence))
-                && self.replaced_by.is_none_or(|holder| claims().any(|it| it.holder == holder))
-        });
-        if !is_unchanged {
+        let claims = || claims_to(&writer.state.datums, &self.service, &self.id);
+        if !claims().any(|claim| (claim.holder, claim.precedence) == (self.holder, self.precedence))
+        {
+            return;
+        }
+        if let Some(replacement) = self.replaced_by
+            && !claims().any(|claim| claim.holder == replacement)
+        {
             return;
         }
         let removal = Removal {
@@ -317,7 +331,7 @@ impl DeregisteredClaims {
         let is_up =
             |holder: Holder| table.session(holder.node) == Some(Incarnation(holder.incarnation));
         let lost: VecDeque<_>;
-        (self.0, lost) = self.0.drain(..).partition(|(_, it)| is_up(it.holder));
+        (self.0, lost) = self.0.drain(..).partition(|(_, claim)| is_up(claim.holder));
         lost.into_iter().map(|(_, claim)| claim)
     }
 }

@@ -120,13 +120,17 @@ impl EmptyDatums {
             is_excess
         });
         for id in Vec::from_iter(oldest.filter(|id| is_replicated(id)).cloned()) {
-            let datum = datums.get_mut(&id);
-            let Some(datum) = datum.filter(|it| it.can_be_dropped() || !it.is_unused()) else {
+            let Some(datum) = datums.get_mut(&id) else {
                 continue;
             };
-            self.cancel(&id, datum);
-            if datum.is_unused() && datums.remove(&id).is_some_and(|it| !it.was_never_published()) {
-                self.record_eviction(now, &id);
+            if !datum.is_unused() {
+                self.cancel(&id, datum);
+            } else if datum.can_be_dropped() {
+                self.cancel(&id, datum);
+                if !datum.was_never_published() {
+                    self.record_eviction(now, &id);
+                }
+                datums.remove(&id);
             }
         }
         before - self.bytes
@@ -138,18 +142,23 @@ impl EmptyDatums {
         now: Instant,
         services: &mut Vec<ReplayedService>,
     ) -> usize {
-        let empty = services.iter().filter(|it| it.publishers.is_empty());
-        let mut sizes = Vec::from_iter(empty.map(|it| (it.version, weight(&it.data_info_id))));
+        let empty = services.iter().filter(|service| service.publishers.is_empty());
+        let mut sizes =
+            Vec::from_iter(empty.map(|service| (service.version, weight(&service.data_info_id))));
         sizes.sort_unstable_by_key(|&(version, _)| Reverse(version));
         let mut total = 0;
-        let newest_evicted = sizes.into_iter().find_map(|(version, bytes)| {
+        let mut newest_evicted = None;
+        for (version, bytes) in sizes {
             total += bytes;
-            (total > self.bytes_max()).then_some(version)
-        });
+            if total > self.bytes_max() {
+                newest_evicted = Some(version);
+                break;
+            }
+        }
         let mut evicted_bytes = 0;
-        for service in services
-            .extract_if(.., |it| it.publishers.is_empty() && Some(it.version) <= newest_evicted)
-        {
+        for service in services.extract_if(.., |service| {
+            service.publishers.is_empty() && Some(service.version) <= newest_evicted
+        }) {
             self.record_eviction(now, &service.data_info_id);
             evicted_bytes += weight(&service.data_info_id);
         }
@@ -196,7 +205,9 @@ impl EmptyDatums {
 
     /// Takes the next datum that has expired.
     fn pop_due(&mut self, now: Instant) -> Option<DataInfoId> {
-        self.by_time.first().filter(|(deadline, _)| *deadline <= now)?;
+        if now < self.by_time.first()?.0 {
+            return None;
+        }
         let (_, data_info_id) = self.by_time.pop_first()?;
         self.bytes -= weight(&data_info_id);
         Some(data_info_id)

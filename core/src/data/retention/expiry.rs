@@ -8,7 +8,7 @@ use crate::model::lifetime::Lifetime;
 use crate::model::names::{DataInfoId, NodeCore};
 use crate::model::publisher::{Holder, Publisher};
 
-use super::comeback::Comeback;
+use super::comeback::{Comeback, ComebackPhase, Outage};
 use super::{Retention, countdowns};
 use crate::data::report::DataReport;
 use crate::data::topology::Topology;
@@ -43,49 +43,53 @@ pub(in crate::data) fn expire_awaited(
     now: Now,
     out: &mut Vec<Effect>,
 ) -> bool {
-    let retention = &mut writer.state.retention;
+    let retention = &writer.state.retention;
     if retention.awaited_timeout().is_none_or(|at| now.monotonic < at) {
         return false;
     }
-    let due = retention.comeback.take_if(|it| it.expiry(retention.obstacles) <= now.monotonic);
-    if let Some(comeback) = due {
-        out.extend(end_or_postpone(writer, now, comeback).map(Effect::Report));
-    } else if let Some(comeback) = retention.comeback
-        && retention.countdowns.is_removal_due(now.monotonic, retention.obstacles)
-    {
-        // A lease has used up most of its time before this comeback, perhaps behind the same obstacle.
-        let until = Census::take(writer, comeback).obstacle_end(
-            now.monotonic,
-            comeback,
-            &writer.state.retention,
-        );
-        writer.state.retention.obstacles.hold_until(until.min(comeback.deadline));
+    let mut is_postponed = false;
+    if let ComebackPhase::Running(comeback) = retention.comeback {
+        if comeback.expiry(retention.obstacles) <= now.monotonic {
+            is_postponed = end_or_postpone(writer, now, comeback, out);
+        } else if retention.countdowns.is_removal_due(now.monotonic, retention.obstacles) {
+            // A lease has used up most of its time before this comeback, perhaps behind the same obstacle.
+            let until =
+                Census::take(writer, comeback).obstacle_end(now.monotonic, comeback, retention);
+            writer.state.retention.obstacles.hold_until(until.min(comeback.deadline));
+        }
     }
+    remove_expired(writer, now);
+    countdowns::on_timeout(writer, now);
+    is_postponed
+}
+
+/// Removes a batch of the publishers whose comeback has ended.
+fn remove_expired(writer: &mut ShardWriter<'_, impl Topology>, now: Now) {
     let expired = &mut writer.state.retention.expired_services;
     for service in
         expired.split_off(expired.len().saturating_sub(limits::SERVICES_SETTLED_PER_TURN))
     {
-        let datum =
-            writer.state.datums.get(&service).filter(|_| writer.topology.may_remove(&service));
-        let missing =
-            datum.into_iter().flat_map(|it| it.awaited()).filter(|it| ends_with_comeback(it));
-        let ids = missing.map(|it| it.register_id.clone()).collect();
-        writer.restart().remove_all(now, &service, ids, Cause::GraceExpired);
+        if let Some(datum) = writer.state.datums.get(&service)
+            && writer.topology.may_remove(&service)
+        {
+            let missing = datum.awaited().filter(|claim| ends_with_comeback(claim));
+            let ids = missing.map(|claim| claim.register_id.clone()).collect();
+            writer.restart().remove_all(now, &service, ids, Cause::GraceExpired);
+        }
     }
-    countdowns::on_timeout(writer, now);
-    due.is_some() && writer.state.retention.comeback.is_some()
 }
 
 fn ends_with_comeback(publisher: &Publisher) -> bool {
     publisher.awaits_client() && publisher.registered.lifetime() == Lifetime::Default
 }
 
-/// Looks for an obstacle at the deadline of a comeback. Returns no report if publishers are still returning.
+/// Looks for an obstacle at the deadline of a comeback. Returns whether one postpones it.
 fn end_or_postpone(
     writer: &mut ShardWriter<'_, impl Topology>,
     now: Now,
     mut comeback: Comeback,
-) -> Option<DataReport> {
+    out: &mut Vec<Effect>,
+) -> bool {
     let census = Census::take(writer, comeback);
     let (retention, is_most_missing) =
         (&mut writer.state.retention, census.is_most_missing(comeback));
@@ -93,15 +97,20 @@ fn end_or_postpone(
     obstacles.hold_until(census.obstacle_end(now.monotonic, comeback, retention));
     let Census { listed, missing, expired, services } = census;
     if comeback.expiry(obstacles) <= now.monotonic {
+        retention.comeback = ComebackPhase::Idle;
         retention.expired_services.extend(services);
-        return Some(DataReport::RestartGraceEnded { removed: expired, awaited: comeback.awaited });
+        let report = DataReport::RestartGraceEnded { removed: expired, awaited: comeback.awaited };
+        out.push(Effect::Report(report));
+        return false;
     }
-    comeback.is_extended |= is_most_missing;
-    (retention.comeback, retention.obstacles) = (Some(comeback), obstacles);
-    is_most_missing.then_some(DataReport::RestartGraceExtended {
-        missing,
-        awaited: comeback.expected_of(listed),
-    })
+    // Publishers that are still returning are no reason for a report.
+    if is_most_missing {
+        comeback.is_extended = true;
+        let awaited = comeback.expected_of(listed);
+        out.push(Effect::Report(DataReport::RestartGraceExtended { missing, awaited }));
+    }
+    (retention.comeback, retention.obstacles) = (ComebackPhase::Running(comeback), obstacles);
+    true
 }
 
 /// The publishers that this shard may remove, apart from the leases that need not have returned yet.
@@ -118,30 +127,38 @@ impl Census {
     fn take(writer: &ShardWriter<'_, impl Topology>, comeback: Comeback) -> Self {
         let (mut census, topology) = (Self::default(), &*writer.topology);
         let return_grace = Some(writer.state.retention.return_grace);
+        let awaits_sessions = comeback.outage == Outage::SessionTier;
         let is_lost = |holder| {
-            comeback.awaits_sessions
+            awaits_sessions
                 && holder != Holder::OWNER
                 && topology.session_of(holder, NodeCore::default()).is_none()
         };
-        for (service, datum) in writer.state.datums.iter().filter(|(it, _)| topology.may_remove(it))
-        {
-            census.listed += datum.publishers().len();
-            if datum.awaited_count == 0 && !comeback.awaits_sessions {
+        for (service, datum) in writer.state.datums.iter() {
+            if !topology.may_remove(service) {
                 continue;
             }
-            for publisher in
-                datum.publishers().iter().filter(|it| it.awaits_client() || is_lost(it.holder))
-            {
+            census.listed += datum.publishers().len();
+            if datum.awaited_count == 0 && !awaits_sessions {
+                continue;
+            }
+            for publisher in datum.publishers().iter() {
                 let has_time = if publisher.awaits_client() {
                     countdowns::is_running_lease(publisher)
-                } else {
+                } else if is_lost(publisher.holder) {
                     publisher.registered.lifetime().lease_left() > return_grace
+                } else {
+                    continue;
                 };
-                census.listed -= usize::from(has_time);
-                census.missing += usize::from(!has_time);
+                if has_time {
+                    census.listed -= 1;
+                } else {
+                    census.missing += 1;
+                }
                 census.expired += usize::from(ends_with_comeback(publisher));
             }
-            census.services.extend((datum.awaited_count > 0).then(|| service.clone()));
+            if datum.awaited_count > 0 {
+                census.services.push(service.clone());
+            }
         }
         census
     }

@@ -58,9 +58,9 @@ impl LostSessions {
     /// Takes the current list of silent session nodes, which the leader reports after their loss.
     pub(super) fn set_silent(&mut self, now: Now, silent: &[AbsentNode], grace: Duration) {
         let client = ClientTimes::BOLT_AT_SILENT_NODE;
-        let key = |it: &AbsentNode| (it.node.id, it.node.incarnation);
+        let key = |absent: &AbsentNode| (absent.node.id, absent.node.incarnation);
         self.silent.retain(|session, deadline| {
-            if silent.iter().any(|it| key(it) == *session) {
+            if silent.iter().any(|absent| key(absent) == *session) {
                 return true;
             }
             // A node that has returned still has to read what its clients sent meanwhile.
@@ -88,7 +88,7 @@ impl LostSessions {
         let of_slots = self
             .slots
             .values_mut()
-            .flat_map(|it| &mut it.sessions)
+            .flat_map(|graces| &mut graces.sessions)
             .map(|(group, at)| (&*group, at));
         for (group, deadline) in self.lost.iter_mut().chain(of_slots) {
             let client = group.class.times();
@@ -111,7 +111,7 @@ impl LostSessions {
                 group.is_down(table) && is_recent(deadline.max(not_before))
             });
             slot.holds.retain(|&(_, deadline)| is_recent(deadline));
-            slot.comeback.take_if(|it| !is_recent(it.deadline));
+            slot.comeback.take_if(|comeback| !is_recent(comeback.deadline));
             !slot.sessions.is_empty() || !slot.holds.is_empty() || slot.comeback.is_some()
         });
     }
@@ -128,7 +128,9 @@ impl LostSessions {
         let mut deadlines = SlotDeadlines::default();
         if self.has_grace_periods() {
             for group in groups_down(slot, table, datums) {
-                deadlines.sessions.extend(self.deadline(slot, group).map(|it| (group, left(it))));
+                if let Some(deadline) = self.deadline(slot, group) {
+                    deadlines.sessions.push((group, left(deadline)));
+                }
             }
         }
         for service in datums.ids_in_slot(slot) {
@@ -147,7 +149,7 @@ impl LostSessions {
                 .into_iter()
                 .map(|(group, left)| (group, left.deadline(now)))
                 .collect(),
-            comeback: replayed.map(|it| Comeback::inherited(now, it)),
+            comeback: replayed.map(|sent| Comeback::inherited(now, sent)),
             holds: holds.into_iter().map(|(service, left)| (service, left.deadline(now))).collect(),
             not_before: now,
         };
@@ -183,14 +185,17 @@ impl LostSessions {
         };
         for group in groups_down(slot, table, datums) {
             let is_adopted = group == GraceGroup::of(Holder::UNKNOWN);
-            let deadline = self
-                .deadline(slot, group)
-                .filter(|&deadline| is_exact || deadline > now && !is_adopted)
-                .unwrap_or(now + group.length(grace));
+            let deadline = match self.deadline(slot, group) {
+                Some(deadline) if is_exact || deadline > now && !is_adopted => deadline,
+                _ => now + group.length(grace),
+            };
             graces.sessions.push((group, deadline));
             self.checks.insert(deadline.max(graces.not_before), group.class.times(), Some(slot));
         }
-        let inherited = self.slots.remove(&slot).filter(|_| is_exact).and_then(|it| it.comeback);
+        let inherited = match self.slots.remove(&slot) {
+            Some(previous) if is_exact => previous.comeback,
+            _ => None,
+        };
         if !graces.sessions.is_empty() {
             self.slots.insert(slot, graces);
         }
@@ -198,11 +203,12 @@ impl LostSessions {
     }
 
     fn deadline(&self, slot: Slot, group: GraceGroup) -> Option<Instant> {
-        let of_slot = self
-            .slots
-            .get(&slot)
-            .and_then(|it| it.sessions.iter().find(|(other, _)| *other == group));
-        of_slot.map(|(_, deadline)| deadline).or_else(|| self.lost.get(&group)).copied()
+        if let Some(graces) = self.slots.get(&slot)
+            && let Some(&(_, deadline)) = graces.sessions.iter().find(|(other, _)| *other == group)
+        {
+            return Some(deadline);
+        }
+        self.lost.get(&group).copied()
     }
 
     /// How much of its grace period has passed, if the session of `holder` is lost. The loss is at least that long ago.
@@ -242,8 +248,13 @@ impl LostSessions {
 
     /// Whether a slot has been taken over so recently that none of its claims expires. It is then checked again.
     pub(super) fn defers(&mut self, now: Instant, slot: Slot) -> bool {
-        let not_before = self.slots.get(&slot).map(|it| it.not_before).filter(|&at| now < at);
-        not_before.inspect(|&at| self.checks.insert(at, ClientTimes::BOLT, Some(slot))).is_some()
+        match self.slots.get(&slot) {
+            Some(graces) if now < graces.not_before => {
+                self.checks.insert(graces.not_before, ClientTimes::BOLT, Some(slot));
+                true
+            }
+            _ => false,
+        }
     }
 
     /// When the claims of a connection in a slot expire, if its session is lost.

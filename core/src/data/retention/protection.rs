@@ -79,7 +79,10 @@ impl ListProtection {
         datum: &mut Datum,
     ) {
         let not_before = now + self.interval.min(limits::GRACE_AFTER_TAKEOVER_MIN);
-        let deadline = inherited.map_or(now + self.interval, |it| it.max(not_before));
+        let deadline = match inherited {
+            Some(deadline) => deadline.max(not_before),
+            None => now + self.interval,
+        };
         self.hold_until(deadline, data_info_id, datum);
     }
 
@@ -88,12 +91,19 @@ impl ListProtection {
         self.holds.insert((deadline, data_info_id.clone()));
     }
 
+    /// Whether the end of the datum's hold is scheduled.
+    pub(super) fn is_timing(&self, data_info_id: &DataInfoId, datum: &Datum) -> bool {
+        datum.held_until().is_some_and(|until| self.holds.contains(&(until, data_info_id.clone())))
+    }
+
     pub(in crate::data) fn next_timeout(&self) -> Option<Instant> {
         self.holds.first().map(|&(deadline, _)| deadline)
     }
 
     fn pop_expired(&mut self, now: Instant) -> Option<(Instant, DataInfoId)> {
-        self.next_timeout().filter(|&deadline| deadline <= now)?;
+        if now < self.next_timeout()? {
+            return None;
+        }
         self.holds.pop_first()
     }
 }
@@ -106,9 +116,9 @@ pub(in crate::data) fn end_holds(writer: &mut ShardWriter<'_, impl Topology>, no
         else {
             return;
         };
-        let datum = writer.state.datums.get_mut(&data_info_id);
-        let Some(datum) = datum.filter(|datum| datum.held_until() == Some(deadline)) else {
-            continue;
+        let datum = match writer.state.datums.get_mut(&data_info_id) {
+            Some(datum) if datum.held_until() == Some(deadline) => datum,
+            _ => continue,
         };
         let contested = datum.contested_ids();
         for change in datum.end_holds() {

@@ -11,8 +11,10 @@ use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
 
+use super::comeback::ComebackPhase;
 use super::countdowns;
-use super::withheld::{ListWaiters, WithheldLists};
+use super::recovery::Recovery;
+use super::withheld::ListWaiters;
 use crate::data::datum::Datum;
 use crate::data::journal::replay::ReplayedService;
 use crate::data::outbox::PendingInterest;
@@ -31,7 +33,7 @@ pub(in crate::data) fn restore(
     for mut service in replayed {
         let data_info_id = service.data_info_id;
         // One update per service: all cores share the memory budget, and they start together.
-        let weights = service.publishers.iter().map(|it| it.weight());
+        let weights = service.publishers.iter().map(|publisher| publisher.weight());
         state.capacity.reserve_for_awaited(weights.sum());
         for publisher in &mut service.publishers {
             countdowns::on_restored(publisher, grace);
@@ -50,11 +52,11 @@ pub(in crate::data) fn restore(
     retention.return_grace = grace;
     retention.awaited_count = publishers;
     if !is_complete {
-        retention.uncertain_through = state.versions.highest();
-        retention.renew_cursor = Some(0);
-        retention.withheld = Some(WithheldLists::default());
+        retention.recovery = Recovery::start(state.versions.highest());
     }
-    retention.is_comeback_pending = publishers > 0 || !is_complete;
+    if publishers > 0 || !is_complete {
+        retention.comeback = ComebackPhase::Pending;
+    }
 }
 
 /// The publishers that await one of `clients` and that this shard may remove, by service.
@@ -72,8 +74,8 @@ pub(in crate::data) fn find_awaited(
             continue;
         }
         let awaited = datum.awaited();
-        let matching = awaited.filter(|it| clients.matches(it.address.into(), &it.app));
-        let register_ids: Vec<_> = matching.map(|it| it.register_id.clone()).collect();
+        let matching = awaited.filter(|claim| clients.matches(claim.address.into(), &claim.app));
+        let register_ids: Vec<_> = matching.map(|claim| claim.register_id.clone()).collect();
         if !register_ids.is_empty() {
             found.push((data_info_id.clone(), register_ids));
         }
@@ -146,7 +148,7 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
             return;
         }
         datum.drop_predecessor_index();
-        if let Some(withheld) = &mut state.retention.withheld
+        if let Some(withheld) = state.retention.recovery.withheld_mut()
             && let Some(waiters) = withheld.release(data_info_id)
         {
             self.release_list(now, data_info_id, waiters);
@@ -164,20 +166,20 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
         }
         for _ in 0..limits::SERVICES_SETTLED_PER_TURN {
             let state = &mut *self.writer.state;
-            let Some(cursor) = state.retention.renew_cursor else {
+            let Some(cursor) = state.retention.recovery.cursor() else {
                 return;
             };
             if let Some((index, data_info_id, datum)) = state.datums.next_from(cursor) {
-                state.retention.renew_cursor = Some(index + 1);
+                state.retention.recovery.on_scanned(index);
                 // An unknown service may have been lost entirely. It is renewed on its release.
                 if !datum.was_never_published() {
                     let data_info_id = data_info_id.clone();
                     self.renew_if_uncertain(now, &data_info_id);
                 }
-            } else if state.retention.withheld.is_some() {
+            } else if state.retention.recovery.is_withholding() {
                 return;
             } else {
-                state.retention.renew_cursor = None;
+                state.retention.recovery.stop_renewing();
                 state.journal.mark_complete();
             }
         }
@@ -186,8 +188,9 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
     /// Renews a list if its version may have been pushed with other content before a power loss.
     pub(in crate::data) fn renew_if_uncertain(&mut self, now: Now, data_info_id: &DataInfoId) {
         let state = &*self.writer.state;
-        let datum = state.datums.get(data_info_id);
-        if datum.is_some_and(|datum| datum.version() <= state.retention.uncertain_through) {
+        if let Some(datum) = state.datums.get(data_info_id)
+            && state.retention.recovery.is_uncertain(datum.version())
+        {
             self.writer.renew(now, data_info_id);
         }
     }
@@ -195,16 +198,14 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
     /// Releases the withheld lists, when due and in batches.
     pub(in crate::data) fn release_withheld(&mut self, now: Now) {
         for _ in 0..limits::SERVICES_SETTLED_PER_TURN {
-            let retention = &mut self.writer.state.retention;
-            let withheld = retention.withheld.as_mut();
-            let Some(withheld) =
-                withheld.filter(|it| it.deadline().is_some_and(|at| at <= now.monotonic))
-            else {
-                return;
+            let recovery = &mut self.writer.state.retention.recovery;
+            let withheld = match recovery.withheld_mut() {
+                Some(withheld) if withheld.is_due(now.monotonic) => withheld,
+                _ => return,
             };
             match withheld.release_next() {
                 Some((service, waiters)) => self.release_list(now, &service, waiters),
-                None => retention.withheld = None,
+                None => recovery.stop_withholding(),
             }
         }
     }

@@ -22,12 +22,16 @@ pub(in crate::data) fn revoke<T: Topology>(
     }
     for (service, datum) in writer.state.datums.iter() {
         let slot = writer.topology.slot_of(service);
-        let claims = datum.claims().filter(|it| {
-            (it.awaits_client() || slot.is_some_and(|slot| graces.contains(slot, it.holder)))
+        for claim in datum.claims() {
+            let has_no_session = claim.awaits_client()
+                || slot.is_some_and(|slot| graces.contains(slot, claim.holder));
+            if has_no_session
                 && writer.topology.may_remove(service)
-                && change.ends_publisher(&it.register_id, service)
-        });
-        ended.extend(claims.map(|claim| (service.clone(), claim.clone())));
+                && change.ends_publisher(&claim.register_id, service)
+            {
+                ended.push((service.clone(), claim.clone()));
+            }
+        }
     }
     for (service, claim) in ended {
         let id = claim.register_id.clone();

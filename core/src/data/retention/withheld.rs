@@ -37,6 +37,10 @@ impl WithheldLists {
         self.deadline
     }
 
+    pub(super) fn is_due(&self, now: Instant) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= now)
+    }
+
     /// Queues a request for a withheld list.
     pub(in crate::data) fn defer(&mut self, interest: PendingInterest) {
         let waiters = self.waiters.entry(interest.data_info_id).or_default();

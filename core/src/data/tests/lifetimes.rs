@@ -131,3 +131,19 @@ fn leases_that_were_all_missing_are_awaited_again_after_a_second_restart() {
 
     assert_eq!(node.stored("s"), 30);
 }
+
+#[test]
+fn a_publisher_without_a_client_or_a_timer_violates_the_invariants() {
+    for (claim, state) in
+        [(publisher("a", 1, 1, "x"), "awaited"), (lease("a", 60), "counting down")]
+    {
+        let mut node = restarted_with([claim]);
+        assert_eq!(node.data.check_invariants(), Ok(()));
+
+        // It stops the timers, as is right only for a frozen shard.
+        node.data.state.retention.await_cluster();
+
+        let violation = node.data.check_invariants().unwrap_err();
+        assert!(violation.ends_with(&format!("is {state}, but has no timer")), "{violation}");
+    }
+}

@@ -44,10 +44,13 @@ impl EvictedServices {
     }
 
     pub(super) fn may_contain(&self, now: Instant, service: &DataInfoId) -> bool {
-        [&self.current, &self.previous].into_iter().filter(|it| now < it.expires_at).any(|it| {
-            positions(service.ring_hash(), it.bits.len())
-                .all(|(index, mask)| it.bits[index] & mask != 0)
-        })
+        [&self.current, &self.previous]
+            .into_iter()
+            .filter(|generation| now < generation.expires_at)
+            .any(|generation| {
+                positions(service.ring_hash(), generation.bits.len())
+                    .all(|(index, mask)| generation.bits[index] & mask != 0)
+            })
     }
 }
 
