@@ -23,7 +23,9 @@ use rollcall_session::federation::Federation;
 use rollcall_session::permissions::BoltPermissions;
 use rollcall_session::worker::{CoreLinks, Frontends, Worker};
 
-use super::{CorePlan, StartError};
+use crate::core_plan::CorePlan;
+use crate::engine_setup::Recovered;
+use crate::error::StartError;
 use crate::ports::ClientListeners;
 
 /// How often startup checks for signals while the cores replay their journals.
@@ -32,14 +34,6 @@ const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const STARTUP_EXTENSION: Duration = Duration::from_secs(60);
 
 type CoreStartResult = Result<Recovered, StartError>;
-
-/// What one core, or all of them, restored from the journal.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Recovered {
-    /// They have the lists of the previous incarnation, possibly without its last changes.
-    pub(super) has_previous_data: bool,
-    pub(super) publishers: u64,
-}
 
 /// The channels on which a core reports that it is ready, and waits for permission to serve.
 struct StartupChannels {

@@ -131,3 +131,11 @@ fn push_wait() -> Duration {
     let ms = text.and_then(|text| text.ok()?.parse::<u32>().ok());
     ms.map_or(limits::JOURNAL_WRITE_MAX, |ms| Duration::from_millis(ms.into()))
 }
+
+/// What one core, or all of them, restored from the journal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Recovered {
+    /// They have the lists of the previous incarnation, possibly without its last changes.
+    pub(super) has_previous_data: bool,
+    pub(super) publishers: u64,
+}

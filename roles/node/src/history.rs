@@ -4,7 +4,9 @@ use rollcall_base::config::Config;
 use rollcall_base::data::history::{HistoryOptions, HistoryStore};
 use rollcall_core::history::BlockPool;
 
-use super::{CorePlan, StartError, control};
+use crate::control;
+use crate::core_plan::CorePlan;
+use crate::error::StartError;
 
 /// Returns `None` if the history is off.
 pub(super) fn start(config: &Config, plan: &CorePlan) -> Result<Option<HistoryStore>, StartError> {

@@ -46,7 +46,7 @@ use rollcall_io::tls::LinkTls;
 use rollcall_meta::dialer::MetaDialer;
 use rollcall_meta::raft::{RaftFile, RaftHandle, RaftOptions, RaftTimings};
 
-use crate::cores::Recovered;
+use crate::engine_setup::Recovered;
 
 pub(crate) use local_node::LocalNode;
 pub(crate) use member::ClusterMember;

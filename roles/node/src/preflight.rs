@@ -1,6 +1,5 @@
 //! Runs the checks of a start without starting a node, and without changing or disturbing one that runs.
 
-use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
@@ -15,7 +14,10 @@ use rollcall_meta::store::SettingsStore;
 use rustix::fs::{Access, access};
 
 use super::membership::node_id;
-use super::{StartError, assign_cores, inspect_journals};
+use crate::core_plan::assign_cores;
+use crate::data_directory::inspect_journals;
+use crate::error::StartError;
+use crate::release_check::copy_files;
 
 /// What the checks found, apart from unusable files.
 #[derive(Debug, Default)]
@@ -82,20 +84,6 @@ fn check_writable(directory: &Path) -> io::Result<()> {
         return Err(ErrorKind::NotADirectory.into());
     }
     Ok(access(existing, Access::WRITE_OK | Access::EXEC_OK)?)
-}
-
-/// Copies the files of a data directory without the journal, because opening a database may change it.
-pub(super) fn copy_files(directory: &Path) -> io::Result<tempfile::TempDir> {
-    let copy = tempfile::tempdir()?;
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        let path = entry.path();
-        let is_state = path.extension().is_none_or(|it| it == "redb" || it == "root");
-        if is_state && path.is_file() {
-            fs::copy(path, copy.path().join(entry.file_name()))?;
-        }
-    }
-    Ok(copy)
 }
 
 fn open_files(config: &Config, directory: &Path) -> Result<(), String> {

@@ -23,9 +23,8 @@ use rollcall_io::links::{LinkEndpoint, identify_peers};
 use rollcall_io::signal::Signals;
 use rollcall_meta::raft::{RaftFile, last_state};
 
-use super::StartError;
 use super::membership::{ClusterMember, node_id};
-use super::preflight::copy_files;
+use crate::error::StartError;
 
 /// Checks the releases of the cluster's running nodes. It only reads the data directory, and breaks if a
 /// signal stops the node meanwhile.
@@ -116,4 +115,18 @@ fn temporary_endpoint(config: &Config) -> io::Result<Arc<LinkEndpoint>> {
     let secret = keys::cluster_secret(cluster, &config.node.data_dir, is_member);
     let tls = NodeTls::read(&config.tls).map_err(io::Error::other)?;
     Ok(LinkEndpoint::new(identity, secret, tls.links()))
+}
+
+/// Copies the files of a data directory without the journal, because opening a database may change it.
+pub(super) fn copy_files(directory: &Path) -> io::Result<tempfile::TempDir> {
+    let copy = tempfile::tempdir()?;
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let path = entry.path();
+        let is_state = path.extension().is_none_or(|it| it == "redb" || it == "root");
+        if is_state && path.is_file() {
+            fs::copy(path, copy.path().join(entry.file_name()))?;
+        }
+    }
+    Ok(copy)
 }
