@@ -409,12 +409,12 @@ fn a_backup_replaces_its_file_with_a_private_one_unless_it_fails() {
 }
 
 #[test]
-fn a_dry_run_stops_at_a_node_that_has_no_preview() {
+fn a_dry_run_stops_if_its_preview_is_refused() {
     let mock = Mock::start(vec![response(404, FAILURE), ok(SUCCESS)]);
 
     let output = run("restore BACKUP --dry-run", mock.address, None);
 
-    assert_refused("restore", &output, "", "cannot preview a restore");
+    assert_refused("restore", &output, "", "does not serve this command");
 }
 
 #[test]

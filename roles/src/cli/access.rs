@@ -75,11 +75,8 @@ impl CommandClient {
         file: &Path,
     ) -> Result<Output, Error> {
         let body = password_body(file)?;
-        let added = self.post_for_data(&add_key_path(name, permissions, anyway), &body)?;
-        if added.is_none_or(|it| it["hasPassword"] != true) {
-            let why = "this node's release stored the key without the password; repeat the command when all nodes are upgraded";
-            return Err(self.unexpected(why).into());
-        }
+        let path = add_key_path(name, permissions, anyway);
+        self.post_for_data(&path, &body)?;
         Ok(Output::lines(key_lines(name, None)))
     }
 

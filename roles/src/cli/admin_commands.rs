@@ -39,8 +39,6 @@ struct AddedKey {
     secret_key: Option<String>,
     #[serde(default)]
     has_password: bool,
-    /// Absent if the node ignores the permissions for config entries.
-    read_config: Option<Value>,
 }
 
 /// The scale of `lastRefTime` that is in effect.
@@ -214,12 +212,6 @@ impl CommandClient {
         let added: AddedKey = self.data(self.post_for_data(&path, "")?)?;
         if added.secret_key.is_none() && !added.has_password {
             return Err(self.unexpected("missing field `secretKey`"));
-        }
-        let has_config = permissions.read_config.is_some() || permissions.write_config.is_some();
-        if has_config && added.read_config.is_none() {
-            warn(
-                "this node's release ignores --read-config and --write-config; repeat the command on an upgraded node",
-            );
         }
         Ok(Output::lines(key_lines(name, added.secret_key)))
     }

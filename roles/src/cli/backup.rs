@@ -121,9 +121,7 @@ fn restore_file(client: &CommandClient, file: &BackupFile) -> Result<Output, Sta
     };
     if !file.configs.is_empty() {
         let entries = restore_entries(client, &file.configs).map_err(|error| {
-            error.with_consequence(
-                "the settings were restored, but not all config entries; for a node whose release has none, use --without-configs",
-            )
+            error.with_consequence("the settings were restored, but not all config entries")
         })?;
         report += &format!(" and {entries}");
     }

@@ -180,17 +180,11 @@ fn set(client: &CommandClient, args: &SetArgs, rule: Option<&GrayRule>) -> Resul
     let mut body = json!({
         "content": content, "type": kind, "app": args.app, "description": args.description,
         "ifMd5": args.if_md5, "ifAbsent": args.if_absent,
+        "tags": args.tags, "encryptedDataKey": args.encrypted_data_key,
+        "betaIps": rule.and_then(GrayRule::beta_addresses), "grayTag": rule.and_then(GrayRule::selected_tag),
     });
-    // An earlier release refuses these fields even if they are null.
-    for (name, value) in [
-        ("tags", args.tags.as_deref()),
-        ("encryptedDataKey", args.encrypted_data_key.as_deref()),
-        ("betaIps", rule.and_then(GrayRule::beta_addresses)),
-        ("grayTag", rule.and_then(GrayRule::selected_tag)),
-    ] {
-        if let Some(value) = value {
-            body[name] = value.into();
-        }
+    if let Some(fields) = body.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
     }
     let response = request(client, "POST", "/api/config/set", &key, &request_json(&body))?;
     let ParsedChange { md5, changed, warnings } = client.data(client.confirmed(&response)?)?;

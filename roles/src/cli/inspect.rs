@@ -4,7 +4,7 @@ mod digest;
 mod registrations;
 
 use rollcall_admin::console::figures;
-use rollcall_admin::{Registration, RegistrationList, ServiceEntry};
+use rollcall_admin::{RegistrationList, ServiceEntry};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::contains_ignoring_case;
 use serde::Deserialize;
@@ -126,11 +126,10 @@ impl CommandClient {
                 ("instanceId", service.instance_id()),
                 ("group", &service.group),
             ];
-            if let Some(body) = self.search(&path_with("/api/services", &filters))? {
-                let list: ServiceList = self.parse(&body)?;
-                ids.extend(list.services.iter().map(id_of).filter(|id| *id != asked));
-                silent = list.silent;
-            }
+            let list: ServiceList =
+                self.request_json("GET", &path_with("/api/services", &filters), "")?;
+            ids.extend(list.services.iter().map(id_of).filter(|id| *id != asked));
+            silent = list.silent;
         }
         let mut rows = RegistrationRows::default();
         for id in &ids {
@@ -138,7 +137,7 @@ impl CommandClient {
             let [name, instance_id, group] =
                 [id.data_id(), id.instance_id(), id.group()].map(escaped);
             let subscribers = format!("service={name}&instanceId={instance_id}&group={group}");
-            rows.add(self, digest::fetch(self, "GET", &path, "")?, &subscribers);
+            rows.add(self, digest::fetch(self, &path)?, &subscribers);
         }
         warn_of_silent(&silent);
         if rows.is_empty() {
@@ -155,15 +154,7 @@ impl CommandClient {
 
     /// A table of the clients of all nodes.
     pub fn clients(&self, json: bool) -> Result<Output, StatusError> {
-        let body = match self.search("/api/clients")? {
-            Some(body) => body,
-            None => {
-                let clients: Vec<serde_json::Value> =
-                    self.request_json("GET", "/connections/details", "")?;
-                warn(ONLY_THIS_NODE);
-                json!({"clients": clients, "silent": []}).to_string()
-            }
-        };
+        let body = self.request("GET", "/api/clients", "")?;
         let ClientList { clients, silent } = self.parse(&body)?;
         warn_of_silent(&silent);
         if clients.is_empty() {
@@ -175,13 +166,8 @@ impl CommandClient {
     /// The publishers of an address, and all that the clients at the address have registered.
     pub fn who(&self, address: &str, scope: &ScopeArgs, json: bool) -> Result<Output, StatusError> {
         let query = format!("address={}", escaped(address));
-        let list = match self.search(&format!("/api/registrations?{query}"))? {
-            Some(body) => self.parse(&body)?,
-            None => RegistrationList {
-                registrations: self.registrations_on_older_node(address)?,
-                silent: Vec::new(),
-            },
-        };
+        let list: RegistrationList =
+            self.request_json("GET", &format!("/api/registrations?{query}"), "")?;
         warn_of_silent(&list.silent);
         if list.registrations.is_empty() {
             if !self.has_client_at(&query)? {
@@ -205,38 +191,14 @@ impl CommandClient {
     }
 
     fn has_client_at(&self, query: &str) -> Result<bool, StatusError> {
-        let Some(body) = self.search(&format!("/api/clients?{query}"))? else {
-            return Ok(false);
-        };
-        Ok(!self.parse::<ClientList>(&body)?.clients.is_empty())
-    }
-
-    fn registrations_on_older_node(&self, address: &str) -> Result<Vec<Registration>, StatusError> {
-        let mut clients: Vec<String> = self.request_json("GET", "/connections/query", "")?;
-        clients.retain(|it| it == address || it.rsplit_once(':').is_some_and(|it| it.0 == address));
-        let body = json!(clients).to_string();
-        let found = digest::fetch(self, "POST", "/digest/all/connect/query", &body)?;
-        warn(ONLY_THIS_NODE);
-        Ok(found)
-    }
-
-    /// The body of a search's response, or `None` if the node's release does not have the path.
-    fn search(&self, path: &str) -> Result<Option<String>, StatusError> {
-        match self.send("GET", path, "")? {
-            response if response.status == 404 => Ok(None),
-            response => response.accept(self, path).map(Some),
-        }
+        let list: ClientList = self.request_json("GET", &format!("/api/clients?{query}"), "")?;
+        Ok(!list.clients.is_empty())
     }
 }
 
-const ONLY_THIS_NODE: &str =
-    "this node runs an earlier release, which searches only its own clients";
-
 fn warn_of_silent(nodes: &[String]) {
     for node in nodes {
-        warn(&format!(
-            "the result may be incomplete: node {node} did not respond, or runs an earlier release"
-        ));
+        warn(&format!("the result may be incomplete: node {node} did not respond"));
     }
 }
 

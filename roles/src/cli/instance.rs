@@ -249,7 +249,7 @@ fn list_overrides(
     scope: &ScopeArgs,
     as_json: bool,
 ) -> Result<Output, StatusError> {
-    // The command filters, because not every release of a node does.
+    // The command filters, because the other overrides give the hint for an empty result.
     let OverrideList { overrides } = client.request_json("GET", "/api/instances/overrides", "")?;
     let parsed: Vec<ParsedOverride> = client.data(Some(overrides.clone().into()))?;
     let (selected, others): (Vec<_>, Vec<_>) =

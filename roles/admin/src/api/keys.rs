@@ -23,7 +23,7 @@ use super::{ApiCall, centers, meta, openness};
 use crate::node::AdminNode;
 use crate::{gather, settings};
 
-/// Whether a request changes a key. A preview has its own route, because an earlier release would ignore a parameter.
+/// Whether a request changes a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyRequest {
     Commit,

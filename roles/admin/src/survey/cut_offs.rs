@@ -83,7 +83,7 @@ impl CutOffs {
                 .iter()
                 .map(|it| if it.is_empty() { "this node" } else { it.as_str() });
             lines.push(format!(
-                "the clients of {} were not checked (no response in time, or an earlier release), and may be cut off",
+                "the clients of {} were not checked (no response in time), and may be cut off",
                 names.collect::<Vec<_>>().join(", ")
             ));
         }

@@ -31,11 +31,9 @@ pub struct ImportReport {
     pub free_entries: usize,
     /// The free bytes in the store before the batch.
     pub free_bytes: usize,
-    /// How much the memory of the entries grows. An earlier release does not report memory.
-    #[serde(default)]
+    /// How much the memory of the entries grows.
     pub added_memory_bytes: i64,
     /// The memory that is free for the batch.
-    #[serde(default)]
     pub free_memory_bytes: usize,
     /// The ids of the namespaces that the batch creates.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

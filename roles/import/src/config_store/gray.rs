@@ -10,18 +10,15 @@ use std::collections::BTreeMap;
 
 use super::copier::{VersionChange, VersionCopier, VersionName};
 use super::entry::{EntryName, SourceEntry};
+use crate::Fallible;
 use crate::job::ImportJob;
 use crate::response::admin::VersionRecord;
 use crate::response::nacos::EntryVersion;
 use crate::tally::{CopyOutcome, ItemKind};
-use crate::{Fallible, StatusError};
 
 pub(super) use held::HeldGrays;
 pub(super) use reader::VersionReader;
 
-const OLD_TARGET: &str = "gray releases need Rollcall 0.6 or later on every node of the cluster: the node that the command uses runs an older release, upgrade it";
-/// How Rollcall 0.5.0 refuses the parameters and the fields of gray versions.
-const OLD_TARGET_SIGNS: [&str; 2] = ["unknown parameter", "unknown field"];
 const ORPHANED: &str = "it is left over from before the entry was deleted in Nacos; stop it there, or publish it again";
 const STOP_POSTPONED: &str = "Nacos has stopped it, but it stays until the entry is copied, because its clients could get outdated content";
 
@@ -95,15 +92,13 @@ pub(super) fn copy(
     let (outcome, outcomes) = copy_in_order(source, &origins.collect(), |gray, change| {
         let name = VersionName { entry, gray };
         match change {
-            _ if gray.is_empty() => copier.copy(job, name, change).map(Some),
-            VersionChange::Remove { .. } if !copier.has_copied(job, name) => {
+            VersionChange::Remove { .. } if !gray.is_empty() && !copier.has_copied(job, name) => {
                 if !source.is_orphaned(gray) {
                     job.tally.forget_problem(ItemKind::Gray, &name.label());
                 }
                 Ok(None)
             }
-            _ if !held.is_supported() => Err(StatusError::Refused(OLD_TARGET.to_owned())),
-            _ => copier.copy(job, name, change).map(Some).map_err(explained),
+            _ => copier.copy(job, name, change).map(Some),
         }
     })?;
     let mut gray_count = 0;
@@ -163,14 +158,4 @@ fn copy_in_order<'a>(
         }
     }
     Ok((ordinary, outcomes))
-}
-
-/// After a failover, the command can use an older node than the one that has listed the gray versions.
-fn explained(error: StatusError) -> StatusError {
-    match &error {
-        StatusError::Refused(why) if OLD_TARGET_SIGNS.iter().any(|it| why.contains(it)) => {
-            StatusError::Refused(OLD_TARGET.to_owned())
-        }
-        _ => error,
-    }
 }

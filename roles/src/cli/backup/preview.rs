@@ -21,7 +21,6 @@ use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
-/// The path that previews a restore. A node of 0.5.0 or earlier does not serve it.
 const PREVIEW: &str = "/api/operators/preview";
 /// The size of the settings in one request, unless a single setting is larger.
 const BATCH_BYTES_MAX: usize = 256 << 10;
@@ -37,16 +36,10 @@ pub(super) fn dry_run(
     settings: Option<&Sections>,
     configs: &[ConfigRecord],
 ) -> Result<Output, StatusError> {
-    let mut preview = RestorePreview::default();
-    if let Some(sections) = settings {
-        let Some(found) = fetch(client, sections, |_| true)? else {
-            return Err(StatusError::Refused(format!(
-                "{} does not serve this command, so it cannot preview a restore; nothing was changed; use --http to name an admin HTTP port of a node with a release after 0.5.0",
-                client.address
-            )));
-        };
-        preview = found;
-    }
+    let mut preview = match settings {
+        Some(sections) => fetch(client, sections, |_| true)?,
+        None => RestorePreview::default(),
+    };
     let entries = entry_rows(client, configs)?;
     preview.warnings.iter().chain(&preview.cut_offs).for_each(|warning| warn(warning));
     preview.changes.sort_by_key(|it| it.kind);
@@ -64,28 +57,18 @@ pub(super) fn warn_about_secrets(
     client: &CommandClient,
     sections: &Sections,
 ) -> Result<(), StatusError> {
-    match fetch(client, sections, is_key)? {
-        Some(preview) => preview.warnings.iter().for_each(|warning| warn(warning)),
-        None if sections.values().flatten().any(is_key) => warn(
-            "this node cannot preview a restore, which may revive secrets that were rotated away and replace passwords",
-        ),
-        None => {}
-    }
+    fetch(client, sections, is_key)?.warnings.iter().for_each(|warning| warn(warning));
     Ok(())
 }
 
-/// The preview of the settings that `is_included` selects, or `None` if the node does not serve it.
+/// The preview of the settings that `is_included` selects.
 fn fetch(
     client: &CommandClient,
     sections: &Sections,
     is_included: fn(&Value) -> bool,
-) -> Result<Option<RestorePreview>, StatusError> {
-    // The first request is small, because a node that lacks the route does not read the body.
-    let response = client.send("POST", PREVIEW, "{}")?;
-    if response.status == 404 {
-        return Ok(None);
-    }
-    let of_nothing: RestorePreview = client.parse(&response.accept(client, PREVIEW)?)?;
+) -> Result<RestorePreview, StatusError> {
+    // A backup without keys makes no other request, and lacks all credentials.
+    let of_nothing: RestorePreview = client.request_json("POST", PREVIEW, "{}")?;
     let mut retained = BTreeSet::from_iter(of_nothing.retained);
     let batches = sections.iter().flat_map(|(kind, settings)| {
         let batches = preview_batches(settings.iter().filter(|it| is_included(it)));
@@ -108,7 +91,7 @@ fn fetch(
     let names = BTreeSet::from_iter(keys.filter_map(|it| it["dataId"].as_str()));
     retained.retain(|it| it.missing_key().is_none_or(|name| !names.contains(name)));
     total.warnings.extend(RetainedCredential::warning(&Vec::from_iter(retained)));
-    Ok(Some(total))
+    Ok(total)
 }
 
 /// Divides one section into requests. The keys go together, because any of them may admit a client.

@@ -51,7 +51,7 @@ pub(in crate::cli) fn store(
 pub(super) enum NamespaceOutcome {
     Created,
     Exists,
-    /// The caller lacks the permission, or the node's release cannot import namespaces.
+    /// The caller lacks the permission.
     NotAllowed(StatusError),
 }
 
@@ -65,7 +65,7 @@ pub(super) fn create_namespace(
     let path = format!("/api/configs/import?dryRun={is_dry_run}");
     let body = json!({ "configs": [], "namespaces": { id: info } }).to_string();
     let response = client.send("POST", &path, &body)?;
-    let is_refused = refuses_namespaces(response.status, &response.message().unwrap_or_default());
+    let is_refused = response.status == 403;
     let body = match response.accept(client, &path) {
         Err(error) if is_refused => return Ok(NamespaceOutcome::NotAllowed(error)),
         result => result?,
@@ -75,10 +75,6 @@ pub(super) fn create_namespace(
         true => NamespaceOutcome::Exists,
         false => NamespaceOutcome::Created,
     })
-}
-
-fn refuses_namespaces(status: u16, message: &str) -> bool {
-    status == 403 || status == 400 && message.contains("unknown field `namespaces`")
 }
 
 fn path(on_conflict: OnConflict) -> String {
@@ -141,15 +137,6 @@ mod tests {
     use rollcall_admin::config_store::record;
 
     use super::*;
-
-    #[test]
-    fn only_a_missing_permission_or_an_older_node_excuses_a_namespace() {
-        assert!(refuses_namespaces(403, ""));
-        assert!(refuses_namespaces(400, "unknown field `namespaces`, expected `configs`"));
-        for status in [400, 401, 409, 500, 503] {
-            assert!(!refuses_namespaces(status, "too many namespaces"), "{status}");
-        }
-    }
 
     #[test]
     fn every_batch_fits_in_a_request() {

@@ -1,4 +1,4 @@
-//! Reads registrations from SOFARegistry's digest routes, which nodes of every release serve.
+//! Reads the registrations of a service from SOFARegistry's digest route.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -61,15 +61,9 @@ struct PublishedString {
     object: String,
 }
 
-/// The publishers, subscribers and watchers in the response to a request, in that order.
-pub(super) fn fetch(
-    client: &CommandClient,
-    method: &str,
-    path: &str,
-    body: &str,
-) -> Result<Vec<Registration>, StatusError> {
-    let lists: BTreeMap<ListKey, Vec<ParsedRegistration>> =
-        client.request_json(method, path, body)?;
+/// The publishers, subscribers and watchers at a path, in that order.
+pub(super) fn fetch(client: &CommandClient, path: &str) -> Result<Vec<Registration>, StatusError> {
+    let lists: BTreeMap<ListKey, Vec<ParsedRegistration>> = client.request_json("GET", path, "")?;
     let rows = lists.into_iter();
     let rows = rows.flat_map(|(key, rows)| rows.into_iter().map(move |row| convert(key, row)));
     Ok(rows.collect())

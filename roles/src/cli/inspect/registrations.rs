@@ -125,16 +125,14 @@ impl RegistrationRows {
     }
 }
 
-/// The acknowledgements by service and client address. A node of an earlier release has none.
+/// The acknowledgements by service and client address.
 fn acknowledgements(
     client: &CommandClient,
     query: &str,
 ) -> Result<BTreeMap<(DataInfoId, String), Acknowledged>, StatusError> {
     let limit = limits::HISTORY_ROWS_MAX;
-    let Some(body) = client.search(&format!("/api/subscribers?{query}&limit={limit}"))? else {
-        return Ok(BTreeMap::new());
-    };
-    let mut subscribers = client.parse::<SubscriberList>(&body)?.subscribers;
+    let path = format!("/api/subscribers?{query}&limit={limit}");
+    let mut subscribers = client.request_json::<SubscriberList>("GET", &path, "")?.subscribers;
     if subscribers.len() >= limit {
         warn(&format!("only {limit} subscribers are shown with their acknowledged versions"));
     }

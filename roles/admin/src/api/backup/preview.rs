@@ -1,7 +1,6 @@
 //! Lists the settings that a restore would change, without changing them.
 //!
-//! It describes the commands that the restore would commit, so the two cannot disagree. It is a route
-//! of its own because an earlier release would ignore a parameter of the restore, and write.
+//! It describes the commands that the restore would commit, so the two cannot disagree.
 
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::auth::{ANONYMOUS, AccessKey, SecretChange};

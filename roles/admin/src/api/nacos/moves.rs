@@ -132,7 +132,7 @@ async fn balance_cluster(node: &dyn AdminNode, cluster: &ClusterFacts, tolerance
             tracing::warn!(
                 target: "rollcall::cluster::clients",
                 node = label(heavy),
-                "cannot move the clients of a node that runs an older version or does not respond; call reloadCurrent on that node"
+                "cannot move the clients of a node that does not respond; call reloadCurrent on that node"
             );
             is_done = false;
         }

@@ -10,25 +10,17 @@ use crate::response::admin::{VersionRecord, VersionRecordPage};
 /// The rows of the admin API by entry.
 pub(crate) struct HeldGrays {
     rows: BTreeMap<EntryName, Vec<VersionRecord>>,
-    is_supported: bool,
 }
 
 impl HeldGrays {
     pub(crate) fn read(job: &ImportJob<'_>) -> Fallible<Self> {
-        let list: Option<VersionRecordPage> = job.target.find("/api/configs/gray")?;
-        let mut held = Self { rows: BTreeMap::new(), is_supported: list.is_some() };
-        if let Some(list) = list {
-            for row in list.configs {
-                let name = EntryName::new(&row.namespace, &row.group, &row.data_id);
-                held.rows.entry(name).or_default().push(row);
-            }
+        let list: VersionRecordPage = job.target.get("/api/configs/gray")?;
+        let mut rows = BTreeMap::<_, Vec<_>>::new();
+        for row in list.configs {
+            let name = EntryName::new(&row.namespace, &row.group, &row.data_id);
+            rows.entry(name).or_default().push(row);
         }
-        Ok(held)
-    }
-
-    /// Whether the node knows gray releases. Rollcall 0.5.0 does not.
-    pub(super) fn is_supported(&self) -> bool {
-        self.is_supported
+        Ok(Self { rows })
     }
 
     pub(crate) fn of(&self, name: &EntryName) -> &[VersionRecord] {

@@ -3,6 +3,7 @@
 use super::GrayOrigin::{Copied, Own};
 use super::SourceGray::{Absent, Orphaned, Present, Unknown};
 use super::*;
+use crate::StatusError;
 use crate::config_store::entry::ContentHashes;
 
 fn versions<const N: usize>(has_entry: bool, gray: [(&str, SourceGray); N]) -> SourceVersions {
@@ -78,16 +79,4 @@ fn a_deletion_takes_no_gray_version_that_was_changed_in_rollcall() {
 
     assert_eq!(run(&source, &[("beta", Copied)], "")[0], "remove entry, remove beta");
     assert_eq!(run(&source, &[("beta", Copied), ("tag_a", Own)], "")[0], "");
-}
-
-#[test]
-fn the_refusals_of_an_older_node_name_the_upgrade() {
-    for (why, is_old) in [
-        ("unknown parameter; this path takes namespace, group, dataId", true),
-        ("request body is not valid: unknown field `betaIps`, expected one of", true),
-        ("a beta needs an address", false),
-    ] {
-        let error = explained(StatusError::Refused(why.to_owned()));
-        assert_eq!(error.to_string(), if is_old { OLD_TARGET } else { why });
-    }
 }
