@@ -118,9 +118,11 @@ const FILES: [(&str, &str); 4] = [
 const SUCCESS: &str = r#"{"success":true}"#;
 const FAILURE: &str = r#"{"success":false,"message":"the reason"}"#;
 const PREVIEW: &str = r#"{"changes":[],"warnings":[]}"#;
-const STATUS: &str = r#"{"cluster":null,"troubles":[],"nodes":[]}"#;
+const STATUS: &str = r#"{"cluster":null,"ready":true,"troubles":[],"healthy":true,"faults":[],"runtime":"epoll","warnings":[],"nodes":[]}"#;
 const LOAD: &str = r#"{"upMs":1,"residentBytes":1,"cores":[]}"#;
 const BUSIEST: &str = r#"{"services":[],"silent":[]}"#;
+const SERVICES: &str =
+    r#"{"services":[],"totals":{"services":0,"publishers":0,"subscribers":0},"silent":[]}"#;
 const LIST: &str = r#"{"version":"1","providers":[{"value":"127.0.0.1:80"}]}"#;
 
 fn every_command() -> impl Iterator<Item = &'static str> {
@@ -274,8 +276,8 @@ fn an_error_status_fails_every_command() {
 
 #[test]
 fn a_failure_with_status_200_fails_every_command() {
-    let with_results =
-        r#"{"success":false,"message":7,"troubles":[],"nodes":[],"version":"1","providers":[]}"#;
+    let with_results = r#"{"success":false,"message":7,"ready":true,"troubles":[],"healthy":true,"faults":[],"runtime":"epoll","warnings":[],
+        "nodes":[],"version":"1","providers":[]}"#;
 
     assert_all_refused(vec![
         (ok(FAILURE), "the reason"),
@@ -320,8 +322,10 @@ fn a_confirmation_without_its_result_is_an_error() {
 
 #[test]
 fn a_refusal_after_the_first_step_fails_the_command() {
-    let draining = r#"{"cluster":"c","troubles":[],"nodes":[{"name":"n1","roles":"data","version":"1","slots":{"owned":2,"copied":3}}]}"#;
-    let unsettled = r#"{"cluster":null,"troubles":["starting"],"nodes":[]}"#;
+    let draining = r#"{"cluster":"c","ready":true,"troubles":[],"healthy":true,"faults":[],"runtime":"epoll","warnings":[],
+        "nodes":[{"name":"n1","state":"up","roles":"data","version":"1","slots":{"owned":2,"copied":3,"leaving":true}}]}"#;
+    let unsettled = r#"{"cluster":null,"ready":false,"troubles":["starting"],"healthy":false,"faults":["starting"],
+        "runtime":"epoll","warnings":[],"nodes":[]}"#;
     let cases: [(&str, &[&str], &str, &str); 10] = [
         ("restore BACKUP", &[PREVIEW, SUCCESS], "", "restored only 1 of 2 settings"),
         ("meta replace n1 n2", &[SUCCESS], "", "`rollcall meta remove n1`"),
@@ -429,8 +433,9 @@ fn a_saved_error_is_not_restored() {
 #[test]
 fn extreme_values_in_a_response_are_printed() {
     let (huge, most) = (format!("\u{202e}\x1b{}", "x".repeat(70_000)), u64::MAX);
-    let status = json!({"cluster": huge, "inStep": true, "troubles": [], "nodes": [
-        {"name": huge, "roles": "data", "version": "1", "slots": {"owned": most, "copied": most}}]});
+    let status = json!({"cluster": huge, "ready": true, "troubles": [], "healthy": true, "faults": [],
+        "runtime": "epoll", "warnings": [], "nodes": [
+        {"name": huge, "state": "up", "roles": "data", "version": "1", "slots": {"owned": most, "copied": most, "leaving": false}}]});
     let busiest = json!({"silent": [], "services": [
         {"dataInfoId": huge, "changesPerSecond": 1e300, "changedMsAgo": most, "publishers": most, "subscribers": most}]});
     let digest = json!({"PUB": [
@@ -440,7 +445,7 @@ fn extreme_values_in_a_response_are_printed() {
 
     for (line, responses) in [
         ("status --wait 0", vec![status]),
-        ("show shop", vec![ok(BUSIEST), digest]),
+        ("show shop", vec![ok(SERVICES), digest]),
         ("top --once", [look.clone(), look].concat()),
     ] {
         let mock = Mock::start(responses);

@@ -41,6 +41,7 @@ const ORDER: [(&str, &[&str]); 6] = [
             "text",
             "config",
             "config_store",
+            "admin_api",
         ],
     ),
     ("bench/src", &["scenarios", "args", "load", "peers", "yardstick", "harness", "report"]),

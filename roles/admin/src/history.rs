@@ -5,8 +5,7 @@
 mod notes;
 pub(super) mod subscribers;
 
-use std::net::SocketAddr;
-
+use rollcall_base::admin_api::history::{ChangeHistory, InstanceChange};
 use rollcall_base::config::redaction::redact;
 use rollcall_base::http::history::parse_filter;
 use rollcall_base::http::params::Params;
@@ -16,7 +15,6 @@ use rollcall_core::history::{HistoryEntry, HistoryFilter, HistoryPage};
 use rollcall_core::limits;
 use rollcall_core::model::names::Name;
 use rollcall_io::http::HttpResponse;
-use serde::Serialize;
 
 use super::gather;
 use super::node::AdminNode;
@@ -36,34 +34,6 @@ pub(super) struct ClusterHistory {
     pub(super) page: HistoryPage,
     /// The data nodes that did not respond, or that keep no history.
     pub(super) unanswered: Vec<Name>,
-}
-
-/// The response of the API.
-#[derive(Serialize)]
-struct HistoryJson<'a> {
-    entries: Vec<EntryJson<'a>>,
-    truncated: bool,
-    unanswered: &'a [Name],
-}
-
-/// An entry in the API.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct EntryJson<'a> {
-    time: String,
-    time_ms: u64,
-    service: &'a str,
-    group: &'a str,
-    instance_id: &'a str,
-    address: &'a str,
-    app: &'a str,
-    client: Option<SocketAddr>,
-    node: Option<String>,
-    version: Option<i64>,
-    change: &'static str,
-    cause: &'static str,
-    by: Option<&'a str>,
-    detail: Option<&'a str>,
 }
 
 /// `GET /api/history`.
@@ -153,26 +123,26 @@ pub(super) fn node_name(entry: &HistoryEntry) -> Option<String> {
 
 impl ClusterHistory {
     fn to_json(&self) -> String {
-        let entries = self.page.entries.iter().map(|entry| EntryJson {
+        let entries = self.page.entries.iter().map(|entry| InstanceChange {
             time: utc(entry.at_ms),
             time_ms: entry.at_ms,
-            service: entry.service.data_id(),
-            group: entry.service.group(),
-            instance_id: entry.service.instance_id(),
-            address: &entry.address,
-            app: &entry.app,
+            service: entry.service.data_id().to_owned(),
+            group: entry.service.group().to_owned(),
+            instance_id: entry.service.instance_id().to_owned(),
+            address: entry.address.clone(),
+            app: entry.app.clone(),
             client: entry.client,
             node: node_name(entry),
             version: entry.version,
-            change: entry.change.as_str(),
-            cause: entry.cause.as_str(),
-            by: entry.by.as_deref(),
-            detail: entry.detail.as_deref(),
+            change: entry.change.as_str().to_owned(),
+            cause: entry.cause.as_str().to_owned(),
+            by: entry.by.clone(),
+            detail: entry.detail.clone(),
         });
-        let json = HistoryJson {
+        let json = ChangeHistory {
             entries: entries.collect(),
             truncated: self.page.is_truncated,
-            unanswered: &self.unanswered,
+            unanswered: self.unanswered.clone(),
         };
         serde_json::to_string(&json).expect("strings, numbers and lists always serialize")
     }

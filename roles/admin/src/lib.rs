@@ -53,19 +53,23 @@ pub use peer_query::{AdminPeerQuery, PeerError};
 pub use rollcall_base::http::access::AccessPolicy;
 pub use server::AdminServer;
 
-pub use api::busiest::{BusiestServices, BusyService};
 pub use api::centers::configure as configure_center;
 pub use api::nacos::moves::redirects;
 pub use audit::audit_change;
 pub use dns_names::resolve as services_named;
 pub use gather::counts;
 pub use readiness::readiness;
-pub use scan::registration::{InstanceState, Registration, RegistrationKind, RegistrationList};
 pub use server::routes::is_nacos_admin_path;
-pub use survey::listing::ServiceEntry;
-pub use survey::load::NodeLoad;
 
 // The old paths of internal items.
+#[doc(hidden)]
+pub use rollcall_base::admin_api::{
+    cluster::NodeLoad,
+    services::{
+        BusiestServices, BusyService, InstanceState, Registration, RegistrationKind,
+        RegistrationList, ServiceEntry,
+    },
+};
 #[doc(hidden)]
 pub use {config_store as configs, node::ConfigStoreFacts as ConfigFacts};
 

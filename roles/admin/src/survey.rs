@@ -27,7 +27,6 @@ use super::node::AdminNode;
 use super::peer_query::{ConnectionFilter, PeerError, Survey};
 use super::peers::{PeerQuery, ask, ask_all, peer_queries};
 use super::scan;
-use load::NodeLoad;
 
 peer_queries! {
     pub(crate) ConnectionsQuery(filter: ConnectionFilter) -> json(connections::ConnectionMatches)
@@ -63,7 +62,7 @@ pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<
             serde_json::to_vec(&cut_offs::local_cut_offs(node, edits).await.ok()?)
         }
         Survey::Pressure => serde_json::to_vec(&node.facts().pressure),
-        Survey::Load => serde_json::to_vec(&NodeLoad::local(node).await.ok()?),
+        Survey::Load => serde_json::to_vec(&load::local_load(node).await.ok()?),
     };
     json.ok()
 }

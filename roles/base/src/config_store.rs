@@ -6,7 +6,10 @@ pub mod aliases;
 pub mod archive;
 pub mod bundle;
 pub mod feed;
-pub mod import_report;
 mod imported_entry;
 pub mod kind;
 pub mod transfer;
+
+// The old path of an internal module.
+#[doc(hidden)]
+pub use crate::admin_api::import_report;

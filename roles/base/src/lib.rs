@@ -1,10 +1,11 @@
 //! What the roles of a node share: the configuration, logging, credentials, the messages between
-//! executors, the data directory and the common parts of the HTTP APIs.
+//! executors, the data directory, the common parts of the HTTP APIs and the admin API's responses.
 //!
 //! This crate is internal to the `rollcall` binary and may change in any release.
 //! It may use the `core` crates and `rollcall-io`.
 #![forbid(unsafe_code)]
 
+pub mod admin_api;
 pub mod admin_client;
 pub mod auth;
 pub mod config;

@@ -5,18 +5,19 @@ mod entry;
 mod gray;
 mod listener;
 mod listing;
+mod record;
 mod schedule;
 
 use std::collections::BTreeSet;
 use std::time::Instant;
 
+use rollcall_base::admin_api::config_store::EntryPage;
 use rollcall_base::admin_client::escaped;
 use rollcall_base::output::warn;
 use rollcall_base::text::near_matches;
 use rollcall_core::limits;
 
 use super::job::{ImportJob, in_parallel};
-use super::response::admin::VersionRecordPage;
 use super::tally::CopyOutcome;
 use super::tally::ItemKind::{Config, Gray};
 use super::{Fallible, StatusError};
@@ -26,6 +27,7 @@ use entry::{ContentHashes, EntryName};
 use gray::{HeldGrays, VersionReader};
 use listener::EntryListener;
 use listing::EntryLister;
+use record::VersionRecord;
 use schedule::{EntryAbsence, EntryListing, EntrySchedule};
 
 #[derive(Default)]
@@ -150,14 +152,14 @@ impl ConfigCopier {
         }
         let mut path = "/api/configs".to_owned();
         loop {
-            let page: VersionRecordPage = job.target.get(&path)?;
-            for row in &page.configs {
+            let page: EntryPage = job.target.get(&path)?;
+            for row in page.configs.into_iter().map(VersionRecord::from) {
                 let name = EntryName::new(&row.namespace, &row.group, &row.data_id);
-                if (VersionName { entry: &name, gray: "" }).is_unchanged_copy(job, row) {
+                if (VersionName { entry: &name, gray: "" }).is_unchanged_copy(job, &row) {
                     self.schedule.on_reported(Instant::now(), name);
                 }
             }
-            let Some(next) = page.next.0.as_deref() else {
+            let Some(next) = page.next.as_deref() else {
                 return Ok(());
             };
             path = format!("/api/configs?after={}", escaped(next));

@@ -1,10 +1,10 @@
 //! What makes a switch unsafe although both sides have the same data: logins, the pushes of Nacos, and Rollcall's health and limits.
 
+use rollcall_base::admin_api::cluster::ClusterView;
 use rollcall_core::{auth, limits};
 
 use super::catalog::NacosCatalog;
 use super::job::ImportJob;
-use super::response::admin::ClusterFaults;
 use super::{Fallible, tokens};
 
 const FROZEN: &str = "pushEnabled is false in Nacos, which freezes the health, offline states, weights and metadata in its lists; \
@@ -38,7 +38,7 @@ fn checked(what: &str, result: Fallible<Option<String>>) -> Option<String> {
 
 fn of_keys(job: &ImportJob<'_>) -> Fallible<Option<String>> {
     let keys = job.target.keys()?;
-    let is_open = keys.is_empty() || keys.iter().any(|it| &*it.access_key == auth::ANONYMOUS);
+    let is_open = keys.is_empty() || keys.iter().any(|it| it.access_key == auth::ANONYMOUS);
     if is_open || job.source.requires_login(&job.source.check()?)? {
         return Ok(None);
     }
@@ -47,9 +47,8 @@ fn of_keys(job: &ImportJob<'_>) -> Fallible<Option<String>> {
 
 /// The faults include stopped pushes, and the overload includes a reached connection limit.
 fn of_cluster(job: &ImportJob<'_>) -> Fallible<Option<String>> {
-    let status: ClusterFaults = job.target.get("/api/cluster")?;
-    let overload = status.overload.iter().flatten();
-    let reasons = Vec::from_iter(status.faults.iter().chain(overload).map(|it| &**it));
+    let status: ClusterView = job.target.get("/api/cluster")?;
+    let reasons = [status.faults, status.overload].concat();
     Ok((!reasons.is_empty()).then(|| format!("Rollcall is degraded: {}", reasons.join("; "))))
 }
 

@@ -8,6 +8,7 @@ mod arrival;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use rollcall_base::admin_api::instances::OverrideList;
 use rollcall_base::admin_client::escaped;
 use rollcall_core::limits;
 use rollcall_core::migration::ledger::CopyMark;
@@ -19,7 +20,6 @@ use super::Fallible;
 use super::catalog::{NacosCatalog, label};
 use super::job::ImportJob;
 use super::placeholders::read_list;
-use super::response::admin::OverrideRows;
 use super::tally::{CopyOutcome, ItemKind::Offline};
 use super::target::service_query;
 
@@ -290,10 +290,10 @@ fn states_in(catalog: &NacosCatalog) -> BTreeMap<ServiceAddress, bool> {
 
 /// The states that the overrides in Rollcall set.
 pub(super) fn read_overrides(job: &ImportJob<'_>) -> Fallible<BTreeMap<ServiceAddress, bool>> {
-    let listed: OverrideRows = job.target.get("/api/instances/overrides")?;
+    let listed: OverrideList = job.target.get("/api/instances/overrides")?;
     let states = listed.overrides.iter().filter_map(|it| {
         let address: InstanceAddress = it.address.parse().ok()?;
-        Some(((it.id(), address), it.enabled.0?))
+        Some(((it.id(), address), it.enabled?))
     });
     Ok(states.collect())
 }

@@ -7,6 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use rollcall_base::admin_api::access::KeyDescription;
+use rollcall_base::admin_api::history::ChangeHistory;
+use rollcall_base::admin_api::instances::{InstanceJson, InstanceList};
+use rollcall_base::admin_api::services::ServiceList;
 use rollcall_base::admin_client::escaped;
 use rollcall_base::config::MaskedString;
 use rollcall_base::output::{report, warn};
@@ -21,9 +25,6 @@ use serde_json::Value;
 use super::Fallible;
 use super::catalog::{NacosCatalog, label};
 use super::job::{ImportJob, in_parallel, in_parallel_for};
-use super::response::admin::{
-    AddedKeySecret, RecentChangeRows, ServedInstance, ServedInstances, ServiceVersionRows,
-};
 use super::response::decode;
 use super::tally::ItemKind;
 use super::target::{query, service_query};
@@ -58,7 +59,7 @@ pub(super) struct PlaceholderKeeper {
     /// Since when every round has left leases unsent.
     behind_since: Option<Instant>,
     /// The time of each removal in the history that the mirror has seen.
-    removals: BTreeMap<(DataInfoId, String), Option<u64>>,
+    removals: BTreeMap<(DataInfoId, String), u64>,
     started_at: Instant,
     catalog_at: Option<Instant>,
     /// When the catalog was last too old, until the end of that is reported.
@@ -185,9 +186,10 @@ impl PlaceholderKeeper {
         if self.credential.is_none() && !leases.is_empty() && !job.target.keys()?.is_empty() {
             let key =
                 job.target.post(&format!("/api/access/add?name={KEY}&publish=*"), &Value::Null)?;
-            let key: AddedKeySecret = decode(&key)?;
+            let key: KeyDescription = decode(&key)?;
             self.credential_at = Instant::now();
-            self.credential = Some(MaskedString::new(format!("{KEY}:{}", &*key.secret_key)));
+            self.credential =
+                Some(MaskedString::new(format!("{KEY}:{}", key.secret_key.unwrap_or_default())));
             report(&format!(
                 "the placeholders belong to the access key {KEY}; remove it after the migration"
             ));
@@ -241,10 +243,9 @@ impl PlaceholderKeeper {
     }
 
     fn find_changed_lists(&mut self, job: &ImportJob<'_>) -> Fallible {
-        let listing: ServiceVersionRows = job.target.get("/api/services?sort=name")?;
+        let listing: ServiceList = job.target.get("/api/services?sort=name")?;
         let services = listing.services.iter();
-        let current: BTreeMap<_, _> =
-            services.map(|it| (it.id(), it.version.to_string())).collect();
+        let current: BTreeMap<_, _> = services.map(|it| (it.id(), it.version.clone())).collect();
         let changed = current
             .keys()
             .chain(self.versions.keys())
@@ -297,18 +298,18 @@ impl PlaceholderKeeper {
 
     /// Finds the clients that came and went between two rounds or two runs. Without the history, their placeholders expire.
     fn read_removals(&mut self, job: &ImportJob<'_>, since: &str) {
-        let Ok(RecentChangeRows { entries }) =
+        let Ok(ChangeHistory { entries, .. }) =
             job.target.get(&format!("/api/history?since={since}"))
         else {
             return;
         };
         let before = std::mem::take(&mut self.removals);
         for entry in entries {
-            let at = (entry.id(), entry.address.to_string());
+            let at = (entry.id(), entry.address);
             match (&*entry.change, &*entry.cause) {
                 // No placeholder ends in these ways.
                 ("removed", "deregistered" | "connection closed") => {
-                    self.removals.insert(at, entry.time_ms.0)
+                    self.removals.insert(at, entry.time_ms)
                 }
                 ("added", _) => self.removals.remove(&at),
                 _ => None,
@@ -340,8 +341,11 @@ fn add_reserve(leases: &mut [PlaceholderLease], placeholders: usize) {
     }
 }
 
-pub(super) fn read_served(job: &ImportJob<'_>, id: &DataInfoId) -> Fallible<Vec<ServedInstance>> {
-    let listed: ServedInstances =
+pub(super) fn read_served(
+    job: &ImportJob<'_>,
+    id: &DataInfoId,
+) -> Fallible<Vec<InstanceJson<'static>>> {
+    let listed: InstanceList<'_> =
         job.target.get(&format!("/api/instances?{}", service_query(id)))?;
     Ok(listed.instances)
 }
@@ -350,7 +354,7 @@ pub(super) fn read_list(job: &ImportJob<'_>, id: &DataInfoId) -> Fallible<Vec<Li
     let served = read_served(job, id)?;
     let instances = served.iter().filter_map(|it| {
         Some(ListedInstance {
-            placeholder: it.placeholder.0.clone(),
+            placeholder: it.placeholder.as_deref().map(str::to_owned),
             instance: Instance::parse(&it.value)?,
         })
     });

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use rollcall_base::admin_api::services::ServiceList;
 use rollcall_base::output::{Output, report, warn};
 use rollcall_core::limits;
 use serde_json::json;
@@ -14,7 +15,6 @@ use super::comparison::{ListComparison, ListPair, ListVerdict, SETTLING_TIME_MAX
 use super::job::{ImportJob, in_parallel};
 use super::placeholders::read_list;
 use super::progress::{REPORT_INTERVAL, abridged};
-use super::response::admin::ServiceVersionRows;
 use super::{Fallible, obstacles};
 
 #[derive(Default)]
@@ -120,7 +120,7 @@ pub(super) fn compare_lists(
     let services = match comparison.services() {
         Some(services) => services,
         None => {
-            let listing: ServiceVersionRows = job.target.get("/api/services?sort=name")?;
+            let listing: ServiceList = job.target.get("/api/services?sort=name")?;
             let listed = listing.services.iter().map(|it| it.id());
             listed.chain(catalog.services.keys().cloned()).collect()
         }

@@ -3,7 +3,6 @@
 //! All structs use one small deserializer, so each is compiled once. Unlike that of `serde_json`,
 //! it never takes an array for a struct. A list is never [`Lenient`], because an empty one would delete the copies.
 
-pub(crate) mod admin;
 pub(crate) mod nacos;
 #[cfg(test)]
 mod tests;
@@ -117,8 +116,17 @@ impl<'de> Deserializer<'de> for JsonReader<'de> {
         self.deserialize_map(visitor)
     }
 
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.0.deserialize_enum(name, variants, visitor)
+    }
+
     serde::forward_to_deserialize_any! {
         bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf
-        unit unit_struct newtype_struct tuple tuple_struct enum identifier
+        unit unit_struct newtype_struct tuple tuple_struct identifier
     }
 }

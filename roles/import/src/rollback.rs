@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rollcall_base::admin_api::instances::InstanceJson;
+use rollcall_base::admin_api::services::ServiceList;
 use rollcall_base::output::{Output, report, warn};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::instance_text::InstanceAddress;
@@ -16,7 +18,6 @@ use super::catalog::{CatalogReader, NacosCatalog};
 use super::job::{ImportJob, in_parallel};
 use super::offline::{OfflineStage, ServiceAddress, name_of, read_overrides};
 use super::placeholders::read_served;
-use super::response::admin::{ServedInstance, ServiceVersionRows};
 use super::target::query;
 use super::{Fallible, NacosImportError, StatusError};
 
@@ -145,7 +146,7 @@ fn read_instances(
     catalog: &NacosCatalog,
     overrides: &BTreeMap<ServiceAddress, bool>,
 ) -> Fallible<Vec<ReturningInstance>> {
-    let describe = |id: &DataInfoId, served: &ServedInstance| {
+    let describe = |id: &DataInfoId, served: &InstanceJson<'_>| {
         let instance = Instance::parse(&served.value)?;
         let at = (id.clone(), InstanceAddress::new(&instance.ip, instance.port)?);
         let in_nacos =
@@ -154,7 +155,7 @@ fn read_instances(
             });
         let stage = OfflineStage::of_any_source(job, &name_of(&at));
         Some(ReturningInstance {
-            is_placeholder: served.placeholder.0.is_some(),
+            is_placeholder: served.placeholder.is_some(),
             is_overridden: overrides.contains_key(&at),
             was_offline: stage.is_some_and(|it| it != OfflineStage::Released),
             is_enabled_in_nacos: in_nacos.map(|it| it.enabled),
@@ -162,7 +163,7 @@ fn read_instances(
             instance,
         })
     };
-    let listing: ServiceVersionRows = job.target.get("/api/services?sort=name")?;
+    let listing: ServiceList = job.target.get("/api/services?sort=name")?;
     let services = Vec::from_iter(listing.services.iter().map(|it| it.id()));
     let mut instances = Vec::<ReturningInstance>::new();
     for (id, served) in in_parallel(&services, |id| read_served(job, id)) {

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Instant;
 
-use rollcall_base::config_store::import_report::ImportReport;
+use rollcall_base::admin_api::import_report::ImportReport;
 use rollcall_base::output::{Output, report, warn};
 use rollcall_core::limits;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::lock::locked;
@@ -165,15 +164,8 @@ impl ImportTally {
     }
 
     /// Adds Rollcall's report on the dry run of one entry. Entries that fit one by one may not fit together.
-    pub(super) fn plan_config(&self, report: &Value) {
+    pub(super) fn plan_config(&self, report: ImportReport) {
         const NAME: &str = "beyond the limits";
-        let report = match ImportReport::deserialize(report) {
-            Ok(report) => report,
-            Err(error) => {
-                let why = format!("unexpected response: {error}");
-                return self.set_problem(ItemKind::Config, NAME, Some(why));
-            }
-        };
         let mut planned = locked(&self.planned);
         let total = match planned.take() {
             None => report,
@@ -322,7 +314,7 @@ mod tests {
             report[limit] = 2.into();
             let tally = tally(true);
             for problems in [0, 0, 1, 1] {
-                tally.plan_config(&report);
+                tally.plan_config(crate::response::sample(report.clone()));
                 assert_eq!(tally.problems().len(), problems, "{limit}");
             }
         }

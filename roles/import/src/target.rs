@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use rollcall_base::admin_api::access::KeyDescription;
+use rollcall_base::admin_api::backup::StoredValueList;
+use rollcall_base::admin_api::change::ChangeResponse;
 use rollcall_base::admin_client::{AdminClient, FailoverNodes, escaped};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
@@ -12,7 +15,6 @@ use serde_json::{Value, json};
 
 use super::Fallible;
 use super::lock::locked;
-use super::response::admin::{BackupValues, ChangeConfirmation, KeyRow};
 use super::response::decode;
 
 /// Writes a JSON body in a form that fits in a request of the admin API.
@@ -71,14 +73,16 @@ impl ImportTarget {
         self.request(limits::IMPORT_LONG_TIMEOUT, |node| {
             let response: Value = node.request_json("POST", path, &body)?;
             match decode(&response) {
-                Ok(ChangeConfirmation { success: true, data }) => Ok(data),
+                Ok(ChangeResponse::<Value> { success: true, data, .. }) => {
+                    Ok(data.unwrap_or_default())
+                }
                 _ => Err(node.unexpected("the change is not confirmed")),
             }
         })
     }
 
     /// All access keys.
-    pub(super) fn keys(&self) -> Fallible<Vec<KeyRow>> {
+    pub(super) fn keys(&self) -> Fallible<Vec<KeyDescription>> {
         self.get("/api/access")
     }
 
@@ -86,9 +90,9 @@ impl ImportTarget {
     pub(super) fn values(&self) -> Fallible<BTreeMap<DataInfoId, String>> {
         self.request(limits::IMPORT_LONG_TIMEOUT, |node| {
             let backup: Value = node.request_json("GET", "/api/operators?configs=false", "")?;
-            let BackupValues { values } =
+            let StoredValueList { values } =
                 decode(&backup).map_err(|_| node.unexpected("missing field `values`"))?;
-            Ok(values.iter().map(|it| (it.id(), it.data.to_string())).collect())
+            Ok(values.into_iter().map(|it| (it.id(), it.data)).collect())
         })
     }
 

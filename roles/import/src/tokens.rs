@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rollcall_base::admin_api::access::TokenAcceptance;
 use rollcall_base::config::MaskedString;
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::credentials::is_nacos_token;
@@ -9,7 +10,6 @@ use rollcall_io::clock::Clock;
 
 use super::Fallible;
 use super::job::ImportJob;
-use super::response::admin::TokenAcceptance;
 
 /// With tokens of this lifetime, clients log in again while their placeholders last.
 const SHORT_TTL_MAX: Duration = Duration::from_secs(60);
@@ -35,7 +35,7 @@ pub(super) fn refusal(job: &ImportJob<'_>) -> Fallible<Option<String>> {
         ));
     }
     let setting: TokenAcceptance = job.target.get("/api/access/nacos-tokens")?;
-    if setting.accepted.0 != Some(true) {
+    if !setting.accepted {
         return Ok(Some(format!(
             "Rollcall does not accept the tokens of Nacos; run {ACCEPT_COMMAND}"
         )));
@@ -79,7 +79,7 @@ fn is_allowed(job: &ImportJob<'_>, path: &str, token: Option<&str>) -> Fallible<
 
 /// A warning if a token that is issued at `now_ms` outlives the setting.
 fn early_end(setting: &TokenAcceptance, ttl: Duration, now_ms: u64) -> Option<String> {
-    let left = Duration::from_millis(setting.until_ms.0?.saturating_sub(now_ms));
+    let left = Duration::from_millis(setting.until_ms?.saturating_sub(now_ms));
     (left < ttl).then(|| {
         format!(
             "clients keep a token of Nacos for {} minutes, which is longer than Rollcall accepts it; run {ACCEPT_COMMAND} with a later --until",

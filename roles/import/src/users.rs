@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use rollcall_base::admin_api::access::{ImportedKey, KeyDescription};
 use rollcall_base::admin_client::escaped;
 use rollcall_base::output::{report, warn};
 use rollcall_core::auth::AdminRole;
@@ -12,7 +13,6 @@ use rollcall_core::migration::permissions::UserPatterns;
 use serde_json::{Value, json};
 
 use super::job::ImportJob;
-use super::response::admin::{ImportedKey, KeyRow};
 use super::response::decode;
 use super::response::nacos::{PermissionRow, RoleRow, RowPage, UserRow};
 use super::routes::NacosRoute;
@@ -69,7 +69,7 @@ impl UserCopier {
         &mut self,
         job: &ImportJob<'_>,
         users: BTreeMap<String, Value>,
-        keys: &BTreeMap<&str, &KeyRow>,
+        keys: &BTreeMap<&str, &KeyDescription>,
     ) -> Fallible {
         let mark = Some(CopyMark { nacos: 0, rollcall: job.version("") });
         let path =
@@ -93,13 +93,13 @@ impl UserCopier {
                             "created" | "updated" => CopyOutcome::Copied,
                             "unchanged" => CopyOutcome::Unchanged,
                             // Without a mark, the user is imported once the other key is removed.
-                            _ if data.first_user.0 == Some(true) => {
+                            _ if data.first_user == Some(true) => {
                                 job.set_mark(User, name, None);
                                 return CopyOutcome::Failed(NO_ADMINISTRATOR.to_owned());
                             }
                             _ => return CopyOutcome::conflict(),
                         };
-                        if data.first_user.0 == Some(true) && &*data.outcome == "updated" {
+                        if data.first_user == Some(true) && data.outcome == "updated" {
                             warn_about_first_user(name);
                         }
                         job.set_mark(User, name, mark);
@@ -112,12 +112,13 @@ impl UserCopier {
         // Removing the last key would open the registry.
         let has_survivor = keys.keys().any(|&name| users.contains_key(name));
         for (&name, key) in keys.iter().filter(|(name, _)| !users.contains_key(**name)) {
-            if job.mark(User, name) != mark || key.imported.0 != Some(true) {
+            let imported = key.credentials.as_ref().filter(|it| it.imported);
+            let Some(credentials) = imported.filter(|_| job.mark(User, name) == mark) else {
                 continue;
-            }
-            if key.shared_with_nacos.0 == Some(true) {
+            };
+            if key.shared_with_nacos {
                 unshare_first_user(job, &path, name)?;
-            } else if has_survivor && key.changed_since_import.0 != Some(true) {
+            } else if has_survivor && !credentials.changed_since_import {
                 job.change(&format!("/api/access/remove?name={}", escaped(name)), &Value::Null)?;
                 job.set_mark(User, name, None);
                 job.tally.record(User, name, CopyOutcome::Deleted);

@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rollcall_base::admin_api::config_store::EntryPage;
 use rollcall_base::admin_client::escaped;
 use rollcall_base::output::Output;
 use rollcall_core::auth;
@@ -16,7 +17,6 @@ use super::config_store::gray_only_in_rollcall;
 use super::job::ImportJob;
 use super::offline::OfflineCopier;
 use super::readiness::compare_lists;
-use super::response::admin::VersionRecordPage;
 use super::tally::ItemKind;
 use super::{Fallible, NacosImportError, StatusError, copy_once, obstacles};
 
@@ -99,7 +99,7 @@ fn entries_only_in_rollcall(job: &ImportJob<'_>) -> Fallible<Vec<String>> {
     let is_known = |name: &str| job.tally.has_outcome(ItemKind::Config, name);
     let (mut notes, mut path) = (Vec::new(), "/api/configs".to_owned());
     loop {
-        let page: VersionRecordPage = job.target.get(&path)?;
+        let page: EntryPage = job.target.get(&path)?;
         for row in page.configs.iter().filter(|it| it.gray.is_empty()) {
             let parts @ [namespace, ..] = [&*row.namespace, &*row.group, &*row.data_id];
             let is_unlisted = is_known(&format!("{namespace}/*"))
@@ -109,7 +109,7 @@ fn entries_only_in_rollcall(job: &ImportJob<'_>) -> Fallible<Vec<String>> {
                 notes.push(format!("config entry {name} exists only in Rollcall"));
             }
         }
-        let Some(next) = page.next.0.as_deref() else {
+        let Some(next) = page.next.as_deref() else {
             return Ok(notes);
         };
         path = format!("/api/configs?after={}", escaped(next));

@@ -5,10 +5,10 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use rollcall_base::admin_api::access::{AcceptedTokens, KeyDescription, KeyPreview};
 use rollcall_base::config::password_text::likely_mistakes;
 use rollcall_base::http::time::utc;
 use rollcall_core::encoding::saved_text;
-use serde::Deserialize;
 use serde_json::json;
 
 use crate::cli::admin_commands::{add_key_path, escaped, key_lines};
@@ -19,25 +19,6 @@ use crate::cli::output::{Output, warn};
 
 /// More than any password or signing key, so the node refuses what is cut off here.
 const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct RotatedKey {
-    secret_key: Option<String>,
-    overlap_until_ms: Option<u64>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct AcceptedTokens {
-    until_ms: u64,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct KeyPreview {
-    cut_offs: Vec<String>,
-}
 
 impl CommandClient {
     /// Names the clients that `add-key` would cut off.
@@ -89,9 +70,9 @@ impl CommandClient {
     ) -> Result<Output, Error> {
         let body = file.map(password_body).transpose()?;
         let path = format!("/api/access/rotate?name={}&{}", escaped(name), overlap.parameter());
-        let rotated: RotatedKey =
+        let rotated: KeyDescription =
             self.data(self.post_for_data(&path, &body.unwrap_or_default())?)?;
-        let overlap = match rotated.overlap_until_ms {
+        let overlap = match rotated.credentials.and_then(|it| it.overlap_until_ms) {
             Some(ms) => format!("overlap     until {}", utc(ms)),
             None => "overlap     none".to_owned(),
         };

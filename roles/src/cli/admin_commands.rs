@@ -4,7 +4,10 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde::Deserialize;
+use rollcall_base::admin_api::access::KeyDescription;
+use rollcall_base::admin_api::change::ChangeResponse;
+use rollcall_base::admin_api::cluster::Recovery;
+use rollcall_base::admin_api::settings::TimeScaleSetting;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -21,39 +24,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const READINESS_PATH: &str = "/readyz";
 /// What is left to do after a change of the meta nodes.
 const UPDATE_META: &str = "update [cluster] meta on every node before its next start";
-
-/// The response to a change.
-#[derive(Deserialize)]
-struct ChangeResponse {
-    success: bool,
-    data: Option<Value>,
-    /// The ways in which the change left the registry more open.
-    #[serde(default)]
-    warnings: Vec<String>,
-}
-
-/// The part of an access key that is returned once, when the key is added.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct AddedKey {
-    secret_key: Option<String>,
-    #[serde(default)]
-    has_password: bool,
-}
-
-/// The scale of `lastRefTime` that is in effect.
-#[derive(Deserialize)]
-struct ScaleResponse {
-    scale: TimeScale,
-}
-
-/// The point from which a recovered cluster continues.
-#[derive(Deserialize)]
-struct RecoveryResponse {
-    generation: u32,
-    place: u64,
-    unsure: u64,
-}
 
 impl CommandClient {
     /// Drains a node, and reports progress until it holds no slots.
@@ -170,14 +140,16 @@ impl CommandClient {
             TimeScale::Legacy => "legacy",
         };
         let path = "/api/nacos/last-ref-time";
-        let ScaleResponse { scale } = match wanted {
+        let setting: TimeScaleSetting = match wanted {
             Some(it) => self.request_json("POST", &format!("{path}?scale={}", name(it)), "")?,
             None => self.request_json("GET", path, "")?,
         };
         Ok(Output::line(match wanted {
-            Some(it) if it != scale => return Err(self.unexpected("the change was not confirmed")),
-            _ if as_json => return Ok(Output::json(&json!({ "scale": name(scale) }).to_string())),
-            None => name(scale),
+            Some(it) if name(it) != setting.scale => {
+                return Err(self.unexpected("the change was not confirmed"));
+            }
+            _ if as_json => return Ok(Output::json(&json!(setting).to_string())),
+            None => setting.scale.as_str(),
             Some(TimeScale::Milliseconds) => {
                 "lastRefTime is now a time in milliseconds. Restart running Nacos clients: they ignore lists with lower values."
             }
@@ -209,8 +181,8 @@ impl CommandClient {
         anyway: bool,
     ) -> Result<Output, StatusError> {
         let path = add_key_path(name, permissions, anyway);
-        let added: AddedKey = self.data(self.post_for_data(&path, "")?)?;
-        if added.secret_key.is_none() && !added.has_password {
+        let added: KeyDescription = self.data(self.post_for_data(&path, "")?)?;
+        if added.secret_key.is_none() && !added.credentials.is_some_and(|it| it.has_password) {
             return Err(self.unexpected("missing field `secretKey`"));
         }
         Ok(Output::lines(key_lines(name, added.secret_key)))
@@ -225,15 +197,11 @@ impl CommandClient {
     /// All access keys, as JSON.
     pub fn keys(&self) -> Result<Output, StatusError> {
         let json = self.request("GET", "/api/access", "")?;
-        let keys: Vec<Value> = self.parse(&json)?;
+        let keys: Vec<KeyDescription> = self.parse(&json)?;
         if keys.is_empty() {
             warn("there are no access keys");
         }
-        if keys.iter().all(|key| key["accessKey"].is_string()) {
-            Ok(Output::json(&json))
-        } else {
-            Err(self.unexpected("not a list of access keys"))
-        }
+        Ok(Output::json(&json))
     }
 
     /// Starts the meta role on a node.
@@ -264,10 +232,10 @@ impl CommandClient {
     /// Recovers the cluster from this node's state, and returns a report for the operator.
     pub fn recover(&self) -> Result<Output, StatusError> {
         let resumed = self.post_for_data("/api/cluster/meta/recover", "")?;
-        let RecoveryResponse { generation, place, unsure } = self.data(resumed)?;
+        let Recovery { generation, log_index, unconfirmed } = self.data(resumed)?;
         Ok(Output::local_text(&format!(
-            "Recovered the cluster from Raft log index {place}, in generation {generation}. Later changes are lost.\n\
-             The last {unsure} entries were not known to be committed; they were kept.\n\
+            "Recovered the cluster from Raft log index {log_index}, in generation {generation}. Later changes are lost.\n\
+             The last {unconfirmed} entries were not known to be committed; they were kept.\n\
              Start the other meta nodes with empty data directories so that they rejoin.\n"
         )))
     }
@@ -289,7 +257,7 @@ impl CommandClient {
     /// Prints its warnings.
     pub(crate) fn confirmed(&self, body: &str) -> Result<Option<Value>, StatusError> {
         match self.parse(body)? {
-            ChangeResponse { success: true, data, warnings } => {
+            ChangeResponse { success: true, data, warnings, .. } => {
                 warnings.iter().for_each(|warning| warn(warning));
                 Ok(data)
             }

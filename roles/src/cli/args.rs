@@ -27,7 +27,6 @@ use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use rollcall_base::config::{HTTP_VARIABLE, units};
 use rollcall_core::auth::AdminRole;
-use serde::Deserialize;
 
 use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
@@ -607,8 +606,7 @@ pub enum MovesAction {
 }
 
 /// The argument of `rollcall last-ref-time`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum TimeScale {
     /// Unix time in milliseconds, as in Nacos
     Milliseconds,

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use rollcall_admin::api::backup::hides_hash;
-use rollcall_admin::config_store::import::ImportAction;
 use rollcall_admin::config_store::record::ConfigRecord;
+use rollcall_base::admin_api::import_report::ImportAction;
 use rollcall_core::auth::{ANONYMOUS, AccessKey};
 use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;

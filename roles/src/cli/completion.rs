@@ -17,9 +17,10 @@ use clap_complete::Shell;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate, complete};
 use clap_complete::env::{Elvish, EnvCompleter, Fish, Powershell, Zsh};
 use rollcall_admin::config_store::record::DEFAULT_GROUP;
+use rollcall_base::admin_api::access::KeyDescription;
+use rollcall_base::admin_api::settings::CenterList;
 use rollcall_base::config::{Config, HTTP_VARIABLE};
 use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
-use serde_json::Value;
 
 use crate::cli::args::{ServiceName, help};
 use crate::cli::client::CommandClient;
@@ -236,7 +237,7 @@ impl NameQuery {
                 .map(|(instances, _)| instances.into_iter().map(|it| it.address).collect()),
             NameKind::Clients => client.addresses(prefix),
             NameKind::Nodes => status::fetch(&client).map(|status| {
-                let nodes = status.nodes.into_iter();
+                let nodes = status.view.nodes.into_iter();
                 nodes.map(|node| node.name).collect()
             }),
             NameKind::Configs => {
@@ -245,8 +246,8 @@ impl NameQuery {
                 config_store::data_ids(&client, namespace, group.unwrap_or(DEFAULT_GROUP), prefix)
                     .map(BTreeSet::from_iter)
             }
-            NameKind::Keys => client.names_in("/api/access", "", "accessKey"),
-            NameKind::Centers => client.names_in("/api/centers", "/others", "name"),
+            NameKind::Keys => client.key_names(),
+            NameKind::Centers => client.center_names(),
         };
         names.ok()
     }
@@ -270,17 +271,14 @@ impl CommandClient {
         Ok(addresses.collect())
     }
 
-    /// The field `name` of each entry in the JSON list at the pointer `list`.
-    fn names_in(
-        &self,
-        path: &str,
-        list: &str,
-        name: &str,
-    ) -> Result<BTreeSet<String>, StatusError> {
-        let response: Value = self.request_json("GET", path, "")?;
-        let all = response.pointer(list).and_then(Value::as_array);
-        let names = all.into_iter().flatten().filter_map(|it| it[name].as_str());
-        Ok(names.map(str::to_owned).collect())
+    fn key_names(&self) -> Result<BTreeSet<String>, StatusError> {
+        let keys: Vec<KeyDescription> = self.request_json("GET", "/api/access", "")?;
+        Ok(keys.into_iter().map(|it| it.access_key).collect())
+    }
+
+    fn center_names(&self) -> Result<BTreeSet<String>, StatusError> {
+        let centers: CenterList = self.request_json("GET", "/api/centers", "")?;
+        Ok(centers.others.into_iter().map(|it| it.name).collect())
     }
 }
 

@@ -15,11 +15,11 @@ use rollcall_admin::config_store::content::request_json;
 use rollcall_admin::config_store::gray::NO_SUCH_GRAY;
 use rollcall_admin::config_store::{NO_SUCH_ENTRY, NO_SUCH_VERSION, record};
 use rollcall_admin::console::figures;
+use rollcall_base::admin_api::config_store::{EntryDescription, EntryPage, EntryWrite};
 use rollcall_core::encoding::saved_text::{self, BYTE_ORDER_MARK};
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::{ConfigKey, DEFAULT_NAMESPACE, GrayRule};
 use rollcall_io::clock::Clock;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::cli::admin_commands::escaped;
@@ -33,42 +33,6 @@ use crate::cli::table::table;
 
 /// The name that stands for standard input.
 const STANDARD_INPUT: &str = "-";
-
-#[derive(Deserialize)]
-struct ParsedContent {
-    content: String,
-}
-
-#[derive(Deserialize)]
-struct ParsedChange {
-    md5: String,
-    changed: bool,
-    #[serde(default)]
-    warnings: Vec<String>,
-}
-
-/// One page of a list.
-#[derive(Deserialize)]
-struct ParsedPage {
-    configs: Vec<Value>,
-    next: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ParsedEntry {
-    namespace: String,
-    group: String,
-    data_id: String,
-    #[serde(rename = "type")]
-    kind: String,
-    app: String,
-    bytes: u64,
-    modified_ms: u64,
-    /// Empty unless the entry has only gray versions.
-    #[serde(default)]
-    gray: String,
-}
 
 impl ConfigsCommand {
     /// The addresses of the nodes to contact.
@@ -93,7 +57,7 @@ impl ConfigsCommand {
         match self {
             Self::Get { entry, json } => {
                 let body = request(client, "GET", "/api/config", &entry.key()?, "")?;
-                let ParsedContent { content } = client.parse(&body)?;
+                let content = take_content(client, &mut client.parse(&body)?)?;
                 Ok(match json {
                     true => Output::json(&body),
                     false => Output::document(content),
@@ -150,6 +114,14 @@ fn request(
     }
 }
 
+/// Takes the content from an entry that is no item of a list.
+fn take_content(
+    client: &CommandClient,
+    entry: &mut EntryDescription,
+) -> Result<String, StatusError> {
+    entry.content.take().ok_or_else(|| client.unexpected("missing field `content`"))
+}
+
 /// Stores the gray version with this rule, or the ordinary version if there is no rule.
 fn set(client: &CommandClient, args: &SetArgs, rule: Option<&GrayRule>) -> Result<Output, Error> {
     let key = args.entry.key()?;
@@ -187,7 +159,7 @@ fn set(client: &CommandClient, args: &SetArgs, rule: Option<&GrayRule>) -> Resul
         fields.retain(|_, value| !value.is_null());
     }
     let response = request(client, "POST", "/api/config/set", &key, &request_json(&body))?;
-    let ParsedChange { md5, changed, warnings } = client.data(client.confirmed(&response)?)?;
+    let EntryWrite { md5, changed, warnings } = client.data(client.confirmed(&response)?)?;
     warnings.iter().for_each(|it| warn(it));
     let name = version_name(&key, rule.map_or("", GrayRule::name));
     Ok(Output::line(match changed {
@@ -284,7 +256,7 @@ fn list(client: &CommandClient, args: &ListArgs) -> Result<Output, StatusError> 
         let list = Value::Object([("configs".to_owned(), configs.into())].into_iter().collect());
         return Ok(Output::json(&list.to_string()));
     }
-    let entries: Vec<ParsedEntry> = client.data(Some(configs.into()))?;
+    let entries: Vec<EntryDescription> = client.data(Some(configs.into()))?;
     let now_ms = Clock::now().wall_ms;
     let rows = entries.into_iter().map(|it| {
         let [kind, app] = [it.kind, it.app].map(|it| if it.is_empty() { "-".into() } else { it });
@@ -306,15 +278,15 @@ pub(super) fn data_ids(
     named: &str,
 ) -> Result<Vec<String>, StatusError> {
     let page = fetch_page(client, [namespace, group, named], "")?;
-    let names = page.configs.iter().filter_map(|it| it["dataId"].as_str());
-    Ok(names.map(str::to_owned).collect())
+    let entries: Vec<EntryDescription> = client.data(Some(page.configs.into()))?;
+    Ok(entries.into_iter().map(|it| it.data_id).collect())
 }
 
 fn fetch_page(
     client: &CommandClient,
     filters: [&str; 3],
     after: &str,
-) -> Result<ParsedPage, StatusError> {
+) -> Result<EntryPage<Value>, StatusError> {
     let ([namespace, group, named], after) = (filters.map(escaped), escaped(after));
     let query = format!("namespace={namespace}&group={group}&named={named}&after={after}");
     client.request_json("GET", &format!("/api/configs?{query}"), "")

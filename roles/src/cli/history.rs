@@ -1,8 +1,8 @@
 //! `rollcall history`: prints when instances joined and left lists, and why.
 
+use rollcall_base::admin_api::history::{ChangeHistory, InstanceChange};
 use rollcall_base::text::near_matches;
 use rollcall_core::model::names::DataInfoId;
-use serde::Deserialize;
 
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::HistoryArgs;
@@ -13,35 +13,11 @@ use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
-#[derive(Deserialize)]
-struct ParsedHistory {
-    entries: Vec<ParsedEntry>,
-    truncated: bool,
-    unanswered: Vec<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ParsedEntry {
-    time: String,
-    service: String,
-    group: String,
-    instance_id: String,
-    address: String,
-    app: String,
-    node: Option<String>,
-    version: Option<i64>,
-    change: String,
-    cause: String,
-    by: Option<String>,
-    detail: Option<String>,
-}
-
 impl HistoryArgs {
     /// Fetches the changes, and returns them oldest first.
     pub fn run(&self, client: &CommandClient) -> Result<Output, StatusError> {
         let json = self.fetch(client)?;
-        let history: ParsedHistory = client.parse(&json)?;
+        let history: ChangeHistory = client.parse(&json)?;
         if !history.unanswered.is_empty() {
             let nodes = history.unanswered.join(", ");
             warn(&format!("changes may be missing: no history from {nodes}"));
@@ -75,7 +51,7 @@ impl HistoryArgs {
     fn near_clients(&self, client: &CommandClient) -> Option<String> {
         let mut wider = self.clone();
         let wanted = wider.app.take().or_else(|| wider.address.take())?;
-        let history: ParsedHistory = client.parse(&wider.fetch(client).ok()?).ok()?;
+        let history: ChangeHistory = client.parse(&wider.fetch(client).ok()?).ok()?;
         let names = history.entries.iter().flat_map(|it| [&it.app, &it.address]);
         Some(near_matches::among(&wanted, names))
     }
@@ -114,8 +90,8 @@ impl HistoryArgs {
     }
 }
 
-fn row(entry: ParsedEntry) -> [String; 8] {
-    let id = DataInfoId::new(&entry.service, &entry.instance_id, &entry.group);
+fn row(entry: InstanceChange) -> [String; 8] {
+    let id = entry.id();
     let is_default = id == DataInfoId::new(&entry.service, "", "");
     let mut cause = entry.cause;
     cause.extend(entry.by.map(|by| format!(": {by}")));

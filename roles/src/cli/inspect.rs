@@ -4,10 +4,11 @@ mod digest;
 mod registrations;
 
 use rollcall_admin::console::figures;
-use rollcall_admin::{RegistrationList, ServiceEntry};
+use rollcall_base::admin_api::services::{
+    ClientList, ConnectedClient, RegistrationList, ServiceEntry, ServiceList,
+};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::contains_ignoring_case;
-use serde::Deserialize;
 use serde_json::json;
 
 use crate::cli::admin_commands::escaped;
@@ -18,37 +19,6 @@ use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
 use registrations::RegistrationRows;
-
-/// The response of `/api/services`.
-#[derive(Deserialize)]
-struct ServiceList {
-    services: Vec<ServiceEntry>,
-    silent: Vec<String>,
-}
-
-/// The response of `/api/clients`.
-#[derive(Deserialize)]
-struct ClientList {
-    clients: Vec<ParsedConnection>,
-    silent: Vec<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ParsedConnection {
-    address: String,
-    protocol: String,
-    client_version: Option<String>,
-    app_name: Option<String>,
-    #[serde(default)]
-    access_keys: Vec<String>,
-    publishers: u64,
-    subscribers: u64,
-    watchers: u64,
-    received_bytes: u64,
-    sent_bytes: u64,
-    node: Option<String>,
-}
 
 impl CommandClient {
     /// One line for each matching service.
@@ -78,7 +48,7 @@ impl CommandClient {
         }
         let asked = DataInfoId::new("", args.scope.instance_id(), &args.scope.group);
         let services = list.services.iter();
-        Ok(Output::lines(services.map(|it| arguments_of(&id_of(it), &asked))))
+        Ok(Output::lines(services.map(|it| arguments_of(&it.id(), &asked))))
     }
 
     /// Lists through the client API, which needs no admin role and shows one group at a time.
@@ -128,7 +98,7 @@ impl CommandClient {
             ];
             let list: ServiceList =
                 self.request_json("GET", &path_with("/api/services", &filters), "")?;
-            ids.extend(list.services.iter().map(id_of).filter(|id| *id != asked));
+            ids.extend(list.services.iter().map(ServiceEntry::id).filter(|id| *id != asked));
             silent = list.silent;
         }
         let mut rows = RegistrationRows::default();
@@ -209,10 +179,6 @@ fn path_with(path: &str, parameters: &[(&str, &str)]) -> String {
     format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))
 }
 
-fn id_of(entry: &ServiceEntry) -> DataInfoId {
-    DataInfoId::new(&entry.service, &entry.instance_id, &entry.group)
-}
-
 /// A service's name, with the flags for the parts of its id that differ from `asked`.
 fn arguments_of(id: &DataInfoId, asked: &DataInfoId) -> String {
     let mut text = id.data_id().to_owned();
@@ -230,7 +196,7 @@ fn or_dash(text: Option<String>) -> String {
 }
 
 /// The table has a node column only in a cluster.
-fn client_table(clients: Vec<ParsedConnection>) -> Output {
+fn client_table(clients: Vec<ConnectedClient>) -> Output {
     let has_nodes = clients.iter().any(|it| it.node.is_some());
     let head = [
         "CLIENT",
@@ -245,7 +211,7 @@ fn client_table(clients: Vec<ParsedConnection>) -> Output {
         "SENT",
         "KEY",
     ];
-    let rows = clients.into_iter().map(|it| {
+    let rows = clients.into_iter().map(|ConnectedClient { connection: it, node }| {
         [
             it.address,
             or_dash(it.app_name),
@@ -254,7 +220,7 @@ fn client_table(clients: Vec<ParsedConnection>) -> Output {
             it.publishers.to_string(),
             it.subscribers.to_string(),
             it.watchers.to_string(),
-            it.node.unwrap_or_default(),
+            node.unwrap_or_default(),
             figures::bytes(it.received_bytes),
             figures::bytes(it.sent_bytes),
             or_dash((!it.access_keys.is_empty()).then(|| it.access_keys.join(","))),

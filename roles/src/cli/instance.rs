@@ -5,11 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_base::admin_api::instances::{
+    InstanceJson, InstanceList, InstanceOverride, OverrideList,
+};
 use rollcall_base::admin_client::AdminResponse;
 use rollcall_base::text::near_matches;
 use rollcall_core::meta::overrides::OverrideRefusal;
 use rollcall_core::model::names::DataInfoId;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::cli::admin_commands::escaped;
@@ -22,52 +24,6 @@ use crate::cli::table::table;
 
 /// How an admin port that does not serve `/v1` begins its 404. Any other 404 is about the instance.
 const NO_SUCH_PATH: &str = "no such path on this port";
-
-#[derive(Deserialize)]
-struct InstanceList {
-    instances: Vec<ParsedInstance>,
-}
-
-/// An instance with its override applied.
-#[derive(Deserialize)]
-pub(super) struct ParsedInstance {
-    pub(super) address: String,
-    enabled: bool,
-    healthy: bool,
-    weight: f64,
-    #[serde(default)]
-    metadata: BTreeMap<String, String>,
-    #[serde(default)]
-    app: String,
-    overridden: bool,
-    #[serde(default)]
-    pinned: bool,
-}
-
-#[derive(Deserialize)]
-struct OverrideList {
-    overrides: Vec<Value>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ParsedOverride {
-    service: String,
-    instance_id: String,
-    group: String,
-    address: String,
-    enabled: Option<bool>,
-    weight: Option<f64>,
-    metadata: BTreeMap<String, Option<String>>,
-    pinned: bool,
-    author: String,
-}
-
-impl ParsedOverride {
-    fn id(&self) -> DataInfoId {
-        DataInfoId::new(&self.service, &self.instance_id, &self.group)
-    }
-}
 
 /// One request, as each of the two APIs takes it: a method and a path.
 pub(super) struct Routes {
@@ -171,7 +127,7 @@ fn send_change(
 }
 
 /// The service's instances at the address, or `None` if the client cannot list them.
-fn listed(client: &CommandClient, instance: &InstanceArgs) -> Option<Vec<ParsedInstance>> {
+fn listed(client: &CommandClient, instance: &InstanceArgs) -> Option<Vec<InstanceJson<'static>>> {
     let (mut all, _) = fetch(client, &instance.service).ok()?;
     let address = instance.address.to_string();
     all.retain(|it| it.address == address);
@@ -199,14 +155,14 @@ fn confirmation(instance: &InstanceArgs, result: &str) -> Output {
 pub(super) fn fetch(
     client: &CommandClient,
     service: &ServiceName,
-) -> Result<(Vec<ParsedInstance>, String), StatusError> {
+) -> Result<(Vec<InstanceJson<'static>>, String), StatusError> {
     let (name, scope) = (escaped(&service.service), scope(service));
     let routes = Routes {
         admin: ("GET", format!("/api/instances?service={name}&{scope}")),
         v1: ("GET", format!("/v1/instances/{name}?{scope}")),
     };
     let json = request(client, &routes, "")?;
-    Ok((client.parse::<InstanceList>(&json)?.instances, json))
+    Ok((client.parse::<InstanceList<'_>>(&json)?.instances, json))
 }
 
 fn list(
@@ -236,7 +192,7 @@ fn list(
             if it.healthy { "healthy" } else { "unhealthy" }.to_owned(),
             it.weight.to_string(),
             kind.to_owned(),
-            or_dash(it.app),
+            or_dash(it.app.into_owned()),
             or_dash(metadata.collect::<Vec<_>>().join(" ")),
         ]
     });
@@ -250,8 +206,9 @@ fn list_overrides(
     as_json: bool,
 ) -> Result<Output, StatusError> {
     // The command filters, because the other overrides give the hint for an empty result.
-    let OverrideList { overrides } = client.request_json("GET", "/api/instances/overrides", "")?;
-    let parsed: Vec<ParsedOverride> = client.data(Some(overrides.clone().into()))?;
+    let OverrideList::<Value> { overrides } =
+        client.request_json("GET", "/api/instances/overrides", "")?;
+    let parsed: Vec<InstanceOverride> = client.data(Some(overrides.clone().into()))?;
     let (selected, others): (Vec<_>, Vec<_>) =
         parsed.into_iter().zip(overrides).partition(|(it, _)| scope.includes(&it.id()));
     if selected.is_empty() {
@@ -261,7 +218,7 @@ fn list_overrides(
     }
     if as_json {
         let overrides = Vec::from_iter(selected.iter().map(|(_, json)| json));
-        return Ok(Output::json(&json!({ "overrides": overrides }).to_string()));
+        return Ok(Output::json(&json!(OverrideList { overrides }).to_string()));
     }
     let rows = selected.into_iter().map(|(it, _)| {
         let id = it.id();

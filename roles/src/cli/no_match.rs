@@ -8,10 +8,10 @@ mod scoped_name;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use rollcall_admin::{RegistrationList, ServiceEntry};
+use rollcall_base::admin_api::config_store::EntryPage;
+use rollcall_base::admin_api::services::{RegistrationList, ServiceList};
 use rollcall_base::text::near_matches::{Likeness, among, hint};
 use rollcall_core::model::names::DataInfoId;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::cli::admin_commands::escaped;
@@ -23,17 +23,6 @@ pub(super) use scoped_name::ScopedName;
 const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many pages of config entries are compared.
 const ENTRY_PAGES_MAX: usize = 20;
-
-#[derive(Deserialize)]
-struct KnownServices {
-    services: Vec<ServiceEntry>,
-}
-
-#[derive(Deserialize)]
-struct KnownEntries {
-    configs: Vec<ScopedName>,
-    next: Option<String>,
-}
 
 /// Each `near_` method returns the end of a message, which is empty if nothing is near.
 impl CommandClient {
@@ -81,15 +70,16 @@ impl CommandClient {
     fn entries_named(&self, part: &str) -> Vec<ScopedName> {
         let page = |after: &str| {
             let [part, after] = [part, after].map(escaped);
-            self.listing::<KnownEntries>(&format!("/api/configs?named={part}&after={after}"))
+            self.listing::<EntryPage>(&format!("/api/configs?named={part}&after={after}"))
         };
         let pages = std::iter::successors(page(""), |previous| page(previous.next.as_deref()?));
-        pages.take(ENTRY_PAGES_MAX).flat_map(|it| it.configs).collect()
+        let entries = pages.take(ENTRY_PAGES_MAX).flat_map(|it| it.configs);
+        entries.map(|it| ScopedName::entry(&it.data_id, &it.namespace, &it.group)).collect()
     }
 
     /// The services with a provider at `address`, or anywhere if it is empty. Needs an admin role.
     fn provided_at(&self, address: &str) -> Option<Vec<ScopedName>> {
-        let list: KnownServices =
+        let list: ServiceList =
             self.listing(&format!("/api/services?address={}", escaped(address)))?;
         let provided = list.services.iter().filter(|it| it.publishers > 0);
         Some(

@@ -1,9 +1,11 @@
 //! `rollcall status`: a table of the cluster as one node sees it, and its faults.
 
-use std::collections::BTreeMap;
+use std::ops::Deref;
 
+use rollcall_base::admin_api::cluster::{
+    ClusterView, NodeCounts, NodeSlots, NodeStatus, RaftView, SlotTotals,
+};
 use rollcall_base::process::release::Release;
-use serde::Deserialize;
 
 use crate::cli::client::CommandClient;
 use crate::cli::output::Output;
@@ -12,172 +14,25 @@ use crate::cli::table::table;
 pub use rollcall_base::admin_client::Error as StatusError;
 
 /// The response of `/api/cluster`.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug)]
 pub struct ClusterStatus {
-    pub(crate) cluster: Option<String>,
-    #[serde(default)]
-    id: Option<String>,
-    /// The id of the queried node.
-    #[serde(default)]
-    pub(crate) node: Option<String>,
-    #[serde(default)]
-    epoch: u64,
-    #[serde(default)]
-    leader: Option<String>,
-    #[serde(default)]
-    in_step: bool,
-    #[serde(default)]
-    raft: Option<ParsedRaftState>,
-    troubles: Vec<String>,
-    /// Everything that is wrong with the cluster. Older nodes do not send it.
-    #[serde(default)]
-    faults: Option<Vec<String>>,
-    /// Whether there are no faults. A node that does not send it counts no slots among them.
-    #[serde(default)]
-    healthy: Option<bool>,
-    /// Whether the queried node is isolated.
-    #[serde(default)]
-    degraded_mode: bool,
-    /// The I/O runtime of the queried node. Older nodes do not send it.
-    #[serde(default)]
-    runtime: Option<String>,
-    /// The configuration warnings of the queried node. They are not faults.
-    #[serde(default)]
-    warnings: Vec<String>,
-    /// What limits the nodes at present. These are not faults either.
-    #[serde(default)]
-    overload: Vec<String>,
-    #[serde(default)]
-    slots: Option<SlotStatus>,
-    pub(crate) nodes: Vec<NodeStatus>,
-    /// The former members that are expected back. Older nodes do not send them.
-    #[serde(default)]
-    pub(crate) absent: Vec<NodeStatus>,
+    pub(crate) view: ClusterView,
     /// The response as it was received.
-    #[serde(skip)]
-    json: String,
+    pub(crate) json: String,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct SlotStatus {
-    count: u64,
-    moving: u64,
-    incomplete: u64,
-    not_level: u64,
-    /// The slots with fewer copies than the running nodes could hold.
-    short: u64,
-    /// The same, counting the nodes that are expected back. Older nodes do not send it.
-    #[serde(default)]
-    lacking_copies: u64,
-    #[serde(default)]
-    copies: u64,
-    #[serde(default)]
-    are_kept: bool,
-}
+impl Deref for ClusterStatus {
+    type Target = ClusterView;
 
-impl SlotStatus {
-    fn line(&self) -> String {
-        let Self { count, moving, incomplete, not_level, short, lacking_copies, copies, are_kept } =
-            self;
-        let short = short.max(lacking_copies);
-        let paused = if *are_kept { "; rebalancing is paused" } else { "" };
-        format!(
-            "Slots: {count}, replication factor {copies}; {moving} moving, {not_level} catching up, {incomplete} incomplete, {short} under-replicated{paused}"
-        )
+    fn deref(&self) -> &ClusterView {
+        &self.view
     }
-}
-
-/// The slot counts of a node.
-#[derive(Debug, Deserialize)]
-pub(crate) struct NodeSlots {
-    pub(crate) owned: u64,
-    pub(crate) copied: u64,
-    /// Whether the node is being drained.
-    #[serde(default)]
-    pub(crate) leaving: bool,
-}
-
-impl NodeSlots {
-    pub(crate) fn total(&self) -> u64 {
-        self.owned.saturating_add(self.copied)
-    }
-}
-
-#[derive(Debug, Deserialize)]
-struct ParsedRaftState {
-    term: u64,
-    voters: Vec<String>,
-    /// The peer address of each member, by id. Older nodes do not send it.
-    #[serde(default)]
-    addresses: BTreeMap<String, String>,
-    #[serde(default)]
-    written: u64,
-    #[serde(default)]
-    applied: u64,
-}
-
-/// A node of the cluster.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct NodeStatus {
-    #[serde(default)]
-    pub(crate) id: String,
-    #[serde(default)]
-    pub(crate) name: String,
-    /// Such as `up` or `down`. Older nodes do not send it.
-    #[serde(default)]
-    state: Option<String>,
-    roles: String,
-    #[serde(default)]
-    leads: bool,
-    #[serde(default)]
-    address: String,
-    #[serde(default)]
-    clients_at: Option<String>,
-    version: String,
-    #[serde(default)]
-    commit: Option<String>,
-    #[serde(default)]
-    pub(crate) slots: Option<NodeSlots>,
-    /// `None` if the node does not respond.
-    pub(crate) counts: Option<ParsedCounts>,
-}
-
-impl NodeStatus {
-    fn release(&self) -> Release<'_> {
-        Release { version: &self.version, commit: self.commit.as_deref() }
-    }
-
-    /// Its name and address, as messages show it.
-    pub(crate) fn label(&self) -> String {
-        format!("{} ({})", self.name, self.address)
-    }
-
-    /// Its state as one word.
-    pub(crate) fn state(&self) -> &str {
-        match (&self.state, &self.counts) {
-            (Some(state), _) => state,
-            (None, Some(_)) => "up",
-            (None, None) => "unresponsive",
-        }
-    }
-}
-
-/// The clients and registrations of a node.
-#[derive(Debug, Deserialize)]
-pub(crate) struct ParsedCounts {
-    pub(crate) clients: u64,
-    pub(crate) publishers: u64,
-    pub(crate) subscribers: u64,
 }
 
 /// Fetches the status from a node.
 pub fn fetch(node: &CommandClient) -> Result<ClusterStatus, StatusError> {
     let json = node.request("GET", "/api/cluster", "")?;
-    let status: ClusterStatus = node.parse(&json)?;
-    Ok(ClusterStatus { json, ..status })
+    Ok(ClusterStatus { view: node.parse(&json)?, json })
 }
 
 impl ClusterStatus {
@@ -188,42 +43,13 @@ impl ClusterStatus {
 
     /// The reasons why the cluster is degraded.
     pub fn faults(&self) -> Vec<String> {
-        match &self.faults {
-            Some(faults) => faults.clone(),
-            None => self.faults_of_older_node(),
-        }
-    }
-
-    /// Derives the faults from the fields that every version sends.
-    fn faults_of_older_node(&self) -> Vec<String> {
-        let mut faults = self.troubles.clone();
-        if self.cluster.is_none() {
-            return faults;
-        }
-        if !self.in_step {
-            faults.push("the queried node is not in sync with the cluster".to_owned());
-        }
-        let is_listed = |id: &&String| self.nodes.iter().any(|node| node.id == **id);
-        let voters = self.raft.iter().flat_map(|raft| &raft.voters);
-        let missing = voters.filter(|id| !is_listed(id));
-        faults.extend(missing.map(|id| {
-            format!(
-                "meta node {} is down: start it, or remove it with `rollcall meta remove {id}`",
-                self.name_of(id)
-            )
-        }));
-        // Nodes without the meta role are not all linked to each other, so a missing response is no
-        // fault there.
-        let unresponsive =
-            self.nodes.iter().filter(|node| node.counts.is_none() && self.raft.is_some());
-        faults.extend(unresponsive.map(|node| format!("node {} is not responding", node.label())));
-        faults
+        self.faults.clone()
     }
 
     /// The reasons not to stop a node yet: the faults, and unfinished replication or rebalancing.
     pub fn blockers(&self) -> Vec<String> {
         let mut blockers = self.faults();
-        if self.healthy == Some(false) {
+        if !self.healthy {
             return blockers;
         }
         // A new node appears in the slot table shortly after it appears in the node list.
@@ -232,7 +58,9 @@ impl ClusterStatus {
             node.roles.contains("data")
                 && held.is_none_or(|held| !held.leaving && held.total() == 0)
         };
-        if self.cluster.is_some() && self.slots.as_ref().is_none_or(|slots| !slots.are_kept) {
+        if self.cluster.is_some()
+            && self.slots.as_ref().is_none_or(|slots| !slots.is_rebalancing_paused)
+        {
             let bare = self.nodes.iter().filter(has_no_slots);
             blockers.extend(bare.map(|node| format!("node {} has no slots yet", node.label())));
         }
@@ -240,10 +68,10 @@ impl ClusterStatus {
             return blockers;
         };
         let counts = [
-            (if slots.are_kept { 0 } else { slots.moving }, "are moving"),
-            (slots.not_level, "have a replica catching up"),
+            (if slots.is_rebalancing_paused { 0 } else { slots.moving }, "are moving"),
+            (slots.out_of_sync, "have a replica catching up"),
             (slots.incomplete, "are incomplete"),
-            (slots.short, "are under-replicated"),
+            (slots.under_replicated, "are under-replicated"),
         ];
         let some = counts.into_iter().filter(|(count, _)| *count > 0);
         blockers.extend(some.map(|(count, what)| format!("{count} slots {what}")));
@@ -263,7 +91,7 @@ impl ClusterStatus {
                 "the meta nodes have a majority, so no recovery is needed; `rollcall status` shows which nodes are down",
             );
         }
-        let ParsedRaftState { voters, written, applied, .. } = raft;
+        let RaftView { voters, written, applied, .. } = raft;
         Ok(Output::local_text(&format!(
             "This node is one of {} meta nodes. Its Raft log ends at index {written}; entries up to index {applied} are known to be committed.\n\
              Recovery would lose all changes after index {written}. Run this command on each surviving meta node and recover from the one with the highest index.\n\
@@ -301,7 +129,7 @@ impl ClusterStatus {
     /// The state of the cluster and a table of its nodes.
     pub fn summary(&self) -> Output {
         let mut lines = vec![self.cluster_line()];
-        lines.extend(self.slots.as_ref().map(SlotStatus::line));
+        lines.extend(self.slots.as_ref().map(slot_line));
         lines.extend(self.queried_node_lines());
         lines.extend(self.overload.iter().map(|notice| format!("Overload: {notice}")));
         let head = [
@@ -344,7 +172,7 @@ impl ClusterStatus {
         let queried = nodes
             .find(|node| Some(&node.id) == self.node.as_ref())
             .map_or(String::new(), |node| format!(" on {}", node.label()));
-        let runtime = self.runtime.iter().map(|runtime| format!("Runtime{queried}: {runtime}"));
+        let runtime = std::iter::once(format!("Runtime{queried}: {}", self.runtime));
         let degraded = self.degraded_mode.then(|| {
             format!(
                 "Degraded mode{queried}: isolated from the cluster, serving its last known lists"
@@ -354,7 +182,7 @@ impl ClusterStatus {
         runtime.chain(degraded).chain(warnings).collect()
     }
 
-    /// A node by name and address. An older node knows only the address of a voter that is down.
+    /// A node by name and address. Of a voter that is in no list, only the address is known.
     fn name_of(&self, id: &str) -> String {
         let mut nodes = self.nodes.iter().chain(&self.absent);
         let listed = nodes.find(|node| node.id == id);
@@ -367,7 +195,7 @@ impl ClusterStatus {
     }
 
     fn row(&self, node: &NodeStatus) -> [String; 13] {
-        let count = |of: fn(&ParsedCounts) -> u64| {
+        let count = |of: fn(&NodeCounts) -> u64| {
             let counts = node.counts.as_ref();
             counts.map_or("-".to_owned(), |counts| of(counts).to_string())
         };
@@ -378,7 +206,7 @@ impl ClusterStatus {
         let cells = [
             node.id.clone(),
             node.name.clone(),
-            node.state().to_owned(),
+            node.state.clone(),
             node.roles.clone(),
             self.raft_role(node).to_owned(),
             node.address.clone(),
@@ -392,50 +220,63 @@ impl ClusterStatus {
             count(|counts| counts.clients),
             count(|counts| counts.publishers),
             count(|counts| counts.subscribers),
-            node.release().to_string(),
+            Release { version: &node.version, commit: node.commit.as_deref() }.to_string(),
         ];
         cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell })
     }
 }
 
+fn slot_line(slots: &SlotTotals) -> String {
+    let SlotTotals { count, moving, incomplete, out_of_sync, replica_count, .. } = slots;
+    let short = slots.under_replicated.max(slots.lacking_copies);
+    let paused = if slots.is_rebalancing_paused { "; rebalancing is paused" } else { "" };
+    format!(
+        "Slots: {count}, replication factor {replica_count}; {moving} moving, {out_of_sync} catching up, {incomplete} incomplete, {short} under-replicated{paused}"
+    )
+}
+
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
-    const TWO_OF_THREE: &str = r#"{"cluster":"prod","id":"07","node":"01","epoch":5,"place":9,"leader":"02","inStep":true,
-        "raft":{"term":3,"voters":["01","02","03","04"],"addresses":{"03":"10.0.0.3:9614"}},"troubles":[],"nodes":[
-        {"id":"01","name":"a","roles":"session,data,meta","leads":false,"address":"10.0.0.1:9614","clientsAt":"10.0.0.1:9600","version":"1.0","counts":{"clients":1,"publishers":2,"subscribers":3}},
-        {"id":"02","name":"b","roles":"meta","leads":true,"address":"10.0.0.2:9614","clientsAt":null,"version":"1.0","commit":"1a2b3c4d","counts":null}]}"#;
+    /// The status of a healthy cluster without nodes, in which these fields are replaced.
+    pub(in crate::cli) fn status_with(fields: Value) -> ClusterStatus {
+        let mut view = json!({"cluster": "prod", "ready": true, "troubles": [], "healthy": true, "faults": [],
+            "runtime": "epoll", "warnings": [], "nodes": []});
+        for (name, value) in fields.as_object().expect("an object") {
+            view[name] = value.clone();
+        }
+        let json = view.to_string();
+        ClusterStatus { view: serde_json::from_value(view).expect("a valid status"), json }
+    }
 
     #[test]
-    fn the_table_lists_nodes_and_faults_name_missing_and_unresponsive_ones() {
-        let status: ClusterStatus = serde_json::from_str(TWO_OF_THREE).expect("a valid status");
+    fn the_table_lists_the_nodes_with_their_raft_roles_and_releases() {
+        let status = status_with(json!({"id": "07", "node": "01", "epoch": 5, "leader": "02",
+            "raft": {"term": 3, "written": 9, "applied": 9, "voters": ["01", "02"], "addresses": {}}, "nodes": [
+            {"id": "01", "name": "a", "state": "up", "roles": "session,data,meta", "address": "10.0.0.1:9614", "version": "1.0"},
+            {"id": "02", "name": "b", "state": "up", "roles": "meta", "leads": true, "address": "10.0.0.2:9614", "version": "1.0",
+                "commit": "1a2b3c4d"}]}));
 
         let table = status.summary().as_str().to_owned();
 
         let lines: Vec<_> = table.lines().collect();
         assert_eq!(lines[0], "Cluster prod (id 07): epoch 5, leader b (10.0.0.2:9614), term 3");
-        assert_eq!(lines.len(), 4, "{table}");
-        assert!(lines[2].contains("voter"), "{table}");
-        assert!(lines[3].contains("leader"), "{table}");
-        assert!(lines[2].trim_end().ends_with(" 1.0"), "{table}");
-        assert!(lines[3].ends_with(" 1.0+1a2b3c4d"), "{table}");
-        assert_eq!(
-            status.faults(),
-            [
-                "meta node 10.0.0.3:9614 (id 03) is down: start it, or remove it with `rollcall meta remove 03`",
-                "meta node with id 04 is down: start it, or remove it with `rollcall meta remove 04`",
-                "node b (10.0.0.2:9614) is not responding"
-            ]
-        );
+        assert_eq!(lines[1], "Runtime on a (10.0.0.1:9614): epoll");
+        assert_eq!(lines.len(), 5, "{table}");
+        assert!(lines[3].contains("voter"), "{table}");
+        assert!(lines[4].contains("leader"), "{table}");
+        assert!(lines[3].trim_end().ends_with(" 1.0"), "{table}");
+        assert!(lines[4].ends_with(" 1.0+1a2b3c4d"), "{table}");
     }
 
     #[test]
     fn the_faults_that_a_node_sends_and_its_degraded_mode_are_shown() {
-        let json = r#"{"cluster":"prod","inStep":true,"degradedMode":true,"troubles":["isolated"],
-            "faults":["node a (10.0.0.1:9614) is unready: isolated"],"nodes":[]}"#;
-
-        let status: ClusterStatus = serde_json::from_str(json).expect("a status");
+        let status =
+            status_with(json!({"degradedMode": true, "troubles": ["isolated"], "healthy": false,
+            "faults": ["node a (10.0.0.1:9614) is unready: isolated"]}));
 
         assert_eq!(status.faults(), ["node a (10.0.0.1:9614) is unready: isolated"]);
         assert!(status.summary().as_str().contains("\nDegraded mode: isolated"));
@@ -443,9 +284,8 @@ mod tests {
 
     #[test]
     fn an_absent_node_has_a_row() {
-        let json = r#"{"cluster":"prod","troubles":[],"nodes":[],"absent":[
-            {"id":"03","name":"c","state":"down","roles":"data","address":"10.0.0.3:9614","version":"1.0"}]}"#;
-        let status: ClusterStatus = serde_json::from_str(json).expect("a status");
+        let status = status_with(json!({"absent": [
+            {"id": "03", "name": "c", "state": "down", "roles": "data", "address": "10.0.0.3:9614", "version": "1.0"}]}));
 
         let summary = status.summary();
 
@@ -456,8 +296,7 @@ mod tests {
 
     #[test]
     fn the_runtime_and_warnings_are_shown_and_are_no_faults() {
-        let json = r#"{"cluster":null,"troubles":[],"nodes":[],"runtime":"epoll","warnings":["a key is deprecated"]}"#;
-        let status: ClusterStatus = serde_json::from_str(json).expect("a status");
+        let status = status_with(json!({"cluster": null, "warnings": ["a key is deprecated"]}));
 
         let text = status.summary().as_str().to_owned();
 
@@ -467,10 +306,10 @@ mod tests {
 
     #[test]
     fn under_replicated_slots_block_waiting_but_paused_moves_do_not() {
-        let json = r#"{"cluster":"prod","inStep":true,"troubles":[],"nodes":[],
-            "slots":{"count":16384,"moving":5,"incomplete":0,"notLevel":0,"short":7,"areKept":true}}"#;
-
-        let status: ClusterStatus = serde_json::from_str(json).expect("a valid status");
+        let status = status_with(
+            json!({"slots": {"count": 16384, "moving": 5, "incomplete": 0, "notLevel": 0, "short": 7,
+            "copies": 2, "lackingCopies": 7, "areKept": true}}),
+        );
 
         assert!(status.faults().is_empty());
         assert_eq!(status.blockers(), ["7 slots are under-replicated"]);

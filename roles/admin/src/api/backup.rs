@@ -2,11 +2,13 @@
 
 mod logins;
 pub mod preview;
-pub mod retained;
+mod retained;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rollcall_base::admin_api::backup::{RetainedCredential, StoredValue, StoredValueList};
+use rollcall_base::admin_api::envelope::Envelope;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::auth::{AccessKey, AdminRole, public_value};
 use rollcall_core::gateway::Protocol;
@@ -26,7 +28,6 @@ use crate::config_store::import::audit_detail;
 use crate::config_store::record::{self, ConfigRecord};
 use crate::node::AdminNode;
 use crate::settings;
-use retained::RetainedCredential;
 
 /// All operator settings. Switches, the blacklist and the replica count are stored as values.
 #[derive(Default, Deserialize)]
@@ -57,7 +58,8 @@ impl Backup {
     }
 }
 
-#[derive(Serialize, Deserialize)]
+/// A value to restore. Unlike a [`StoredValue`] in a response, it must have no unknown field.
+#[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct BackupValue {
     data_id: String,
@@ -65,7 +67,7 @@ struct BackupValue {
     group: String,
     data: String,
     /// The lowest version to store. Only a value from another registry has one.
-    #[serde(default, skip_serializing)]
+    #[serde(default)]
     version: i64,
 }
 
@@ -95,18 +97,17 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
         let data = if sees_hashes { data } else { public_value(&id, &data)? };
         Some((id, data))
     });
-    let values = values.map(|(id, data)| BackupValue {
+    let values = values.map(|(id, data)| StoredValue {
         data_id: id.data_id().to_owned(),
         instance_id: id.instance_id().to_owned(),
         group: id.group().to_owned(),
         data: data.to_string(),
-        version: 0,
     });
     let clients = clients
         .into_iter()
         .map(|off| DisabledClient { client: off.client, app: off.app.map(|app| app.to_string()) });
     chunked::respond(async move |out| {
-        out.values("{\"values\":[", values).await;
+        out.values(&Envelope::of(&StoredValueList { values: Vec::new() }).head, values).await;
         out.values("],\"clientsOff\":[", clients).await;
         match &configs {
             // A release without config entries refuses even an empty section.
@@ -181,7 +182,7 @@ pub(crate) async fn restore(
     let mut commands = commands(node, call, backup)?;
     let mut effects = side_effects(&node.meta(), &commands, call.access.requires_keys);
     if let Some(keys) = saved_keys {
-        let retained = RetainedCredential::find(&node.meta(), &keys, &commands, node.wall_ms());
+        let retained = retained::find(&node.meta(), &keys, &commands, node.wall_ms());
         effects.splice(..0, RetainedCredential::warning(&retained));
     }
     let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default();

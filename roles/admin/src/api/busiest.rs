@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_base::admin_api::services::{BusiestServices, BusyService};
 use rollcall_base::http::reply;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::query::BusyRow;
 use rollcall_io::http::HttpResponse;
-use serde::{Deserialize, Serialize};
 
 use super::ApiCall;
 use crate::node::AdminNode;
@@ -19,31 +19,6 @@ use crate::survey::survey_cluster;
 peer_queries! {
     Busiest(named: String) -> json(Vec<BusyRow>) = Console(Survey::Busiest(named));
     Followed(of: Vec<DataInfoId>) -> json(Vec<(DataInfoId, u64)>) = Console(Survey::Followed(of));
-}
-
-/// The response of `/api/services/busiest`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct BusiestServices {
-    /// The services, highest change rate first.
-    pub services: Vec<BusyService>,
-    /// The nodes that did not respond.
-    pub silent: Vec<String>,
-}
-
-/// A service that changed recently.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct BusyService {
-    /// The full id of the service.
-    pub data_info_id: String,
-    /// How often its list changes.
-    pub changes_per_second: f64,
-    /// The time since the last change.
-    pub changed_ms_ago: u64,
-    /// The number of its publishers.
-    pub publishers: u64,
-    /// The number of its subscribers.
-    pub subscribers: u64,
 }
 
 /// `/api/services/busiest?named=`: the busiest services whose names contain `named`.

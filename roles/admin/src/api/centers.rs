@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use rollcall_base::admin_api::settings::{CenterList, RemoteCenter};
 use rollcall_base::config::center_server;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::http::{params, reply};
@@ -12,7 +13,6 @@ use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::centers::Center;
 use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;
-use serde_json::json;
 
 use super::{ApiCall, meta};
 use crate::node::{AdminNode, ProposalError};
@@ -23,13 +23,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// `/api/centers`.
 pub(crate) async fn list(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
-    let centers = Center::all(&node.meta());
-    let centers = centers.iter();
-    let entries = centers.map(|it| json!({ "name": &*it.name, "servers": it.servers }));
-    reply::json(&json!({
-        "dataCenter": node.facts().data_center,
-        "others": entries.collect::<Vec<_>>(),
-    }))
+    let centers = Center::all(&node.meta()).into_iter();
+    let others = centers.map(|it| RemoteCenter { name: it.name.to_string(), servers: it.servers });
+    reply::json(&CenterList { data_center: node.facts().data_center, others: others.collect() })
 }
 
 /// `/api/centers/add?name=&servers=`: adds a data center, or replaces the servers of an existing

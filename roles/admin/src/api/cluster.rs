@@ -1,7 +1,9 @@
 //! This node's view of the cluster, as used by `rollcall status`, and changes to slot placement.
 
-use std::collections::BTreeMap;
-
+use rollcall_base::admin_api::cluster::{
+    ClusterView, NodeCounts, NodeReasons, NodeSlots, NodeStatus, RaftView, SlotHolder,
+    SlotPlacement, SlotTotals, StandaloneNode, StandaloneView,
+};
 use rollcall_base::config::COPIES;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::http::{params, reply};
@@ -13,81 +15,89 @@ use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::drained;
 use rollcall_core::meta::membership::{UnhealthyNode, forget_absent_node};
 use rollcall_core::model::names::NodeId;
+use rollcall_core::pressure::NodePressure;
 use rollcall_core::query::CoreCounts;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta::raft::RaftStatus;
-use serde_json::{Value, json};
 
 use super::{ApiCall, meta, voter_list};
 use crate::faults::{HealthInputs, NodeLine};
 use crate::node::split_refusal;
-use crate::node::{AdminNode, ClusterFacts, NodeFacts};
+use crate::node::{AdminNode, ClusterFacts, NodeFacts, SlotFacts};
 use crate::readiness::unready_reason;
 use crate::survey::pressure::ClusterPressure;
 use crate::{faults, gather, settings};
 
-/// `/api/cluster`: the nodes, the leader, and the counts of each node that responds. Ids are
-/// strings, because some JSON parsers lose precision on 64-bit numbers.
+/// `/api/cluster`: the nodes, the leader, and the counts of each node that responds.
 pub(crate) async fn show(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
-    let facts = node.facts();
-    let is_ready = unready_reason(&facts).is_none();
-    let troubles = faults::own_reasons(&facts);
-    let pressure = ClusterPressure::gather(node);
-    let Some(cluster) = node.cluster() else {
-        let (counts, faults) =
-            (gather::counts(node).await.ok(), fault_texts(node, &facts, None, &[]));
-        let (release, overload) = (facts.release, pressure.await.notices);
-        let standalone = json!({
-            "cluster": null, "ready": is_ready, "troubles": troubles, "healthy": faults.is_empty(), "faults": faults,
-            "runtime": facts.runtime, "warnings": &*facts.warnings, "overload": overload,
-            "nodes": [{
-                "state": faults::own_state(&facts), "version": release.version, "commit": release.commit,
-                "roles": facts.roles.to_string(), "counts": counts.map(counts_json), "pressure": facts.pressure,
-            }],
-        });
-        return reply::json(&standalone);
-    };
-    let (counts, silent) = gather::member_counts(node, &cluster).await;
+    match node.cluster() {
+        Some(cluster) => reply::json(&cluster_view(node, &cluster).await),
+        None => reply::json(&standalone_view(node).await),
+    }
+}
+
+async fn standalone_view(node: &dyn AdminNode) -> StandaloneView {
+    let (facts, pressure) = (node.facts(), ClusterPressure::gather(node));
+    let counts = gather::counts(node).await.ok();
+    let all_faults = fault_texts(node, &facts, None, &[]);
+    StandaloneView {
+        cluster: (),
+        ready: unready_reason(&facts).is_none(),
+        own_reasons: faults::own_reasons(&facts),
+        healthy: all_faults.is_empty(),
+        faults: all_faults,
+        runtime: facts.runtime.to_owned(),
+        warnings: facts.warnings.to_vec(),
+        overload: pressure.await.notices,
+        nodes: [StandaloneNode {
+            state: faults::own_state(&facts).to_owned(),
+            version: facts.release.version.to_owned(),
+            commit: facts.release.commit.map(str::to_owned),
+            roles: facts.roles.to_string(),
+            counts: counts.as_ref().map(node_counts),
+            pressure: facts.pressure,
+        }],
+    }
+}
+
+async fn cluster_view(node: &dyn AdminNode, cluster: &ClusterFacts) -> ClusterView {
+    let (facts, pressure) = (node.facts(), ClusterPressure::gather(node));
+    let (counts, silent) = gather::member_counts(node, cluster).await;
     let pressure = pressure.await;
     let (mut nodes, mut absent) = (Vec::new(), Vec::new());
-    for line in faults::node_lines(&facts, &cluster, &silent) {
-        let mut entry = entry(&line, counts.get(&line.node.id), &cluster);
-        entry["pressure"] = json!(pressure.by_node.get(&line.node.id));
+    for line in faults::node_lines(&facts, cluster, &silent) {
+        let id = &line.node.id;
+        let status = node_status(&line, cluster, counts.get(id), pressure.by_node.get(id).copied());
         match line.absent_since_ms {
-            None => nodes.push(entry),
-            Some(_) => absent.push(entry),
+            None => nodes.push(status),
+            Some(_) => absent.push(status),
         }
     }
-    let unhealthy = faults::unhealthy_nodes(&facts, &cluster);
-    let mut all_faults = fault_texts(node, &facts, Some(&cluster), &silent);
-    all_faults.extend(stopped_voters(node, &cluster, &silent).await);
-    reply::json(&json!({
-        "cluster": cluster.name,
-        "id": cluster.id.map(hex),
-        "node": hex(cluster.node.0),
-        "epoch": cluster.epoch,
-        "generation": cluster.generation,
-        "place": cluster.log_index,
-        "leader": cluster.leader.map(|id| hex(id.0)),
-        "inStep": cluster.is_up_to_date,
-        "raft": cluster.health.as_ref().map(raft_json),
-        "ready": is_ready,
-        "degradedMode": facts.is_isolated,
-        "troubles": troubles,
-        "unhealthy": unhealthy.iter().map(unhealthy_json).collect::<Vec<_>>(),
-        "healthy": all_faults.is_empty(),
-        "faults": all_faults,
-        "runtime": facts.runtime,
-        "warnings": Vec::from_iter(facts.warnings.iter().cloned().chain(cluster.failover_warning())),
-        "overload": pressure.notices,
-        "slots": cluster.slots.as_ref().map(|slots| json!({
-            "count": slots.count, "moving": slots.moving, "incomplete": slots.incomplete,
-            "notLevel": slots.out_of_sync, "short": slots.under_replicated, "copies": slots.replica_count,
-            "lackingCopies": slots.lacking_copies, "areKept": node.meta().is_rebalancing_paused(),
-        })),
-        "nodes": nodes,
-        "absent": absent,
-    }))
+    let mut all_faults = fault_texts(node, &facts, Some(cluster), &silent);
+    all_faults.extend(stopped_voters(node, cluster, &silent).await);
+    ClusterView {
+        cluster: Some(cluster.name.clone()),
+        id: cluster.id.map(hex),
+        node: Some(hex(cluster.node.0)),
+        epoch: cluster.epoch,
+        generation: cluster.generation,
+        log_index: cluster.log_index,
+        leader: cluster.leader.map(|id| hex(id.0)),
+        is_up_to_date: cluster.is_up_to_date,
+        raft: cluster.health.as_ref().map(raft_view),
+        ready: unready_reason(&facts).is_none(),
+        degraded_mode: facts.is_isolated,
+        own_reasons: faults::own_reasons(&facts),
+        unhealthy: faults::unhealthy_nodes(&facts, cluster).iter().map(node_reasons).collect(),
+        healthy: all_faults.is_empty(),
+        faults: all_faults,
+        runtime: facts.runtime.to_owned(),
+        warnings: facts.warnings.iter().cloned().chain(cluster.failover_warning()).collect(),
+        overload: pressure.notices,
+        slots: cluster.slots.as_ref().map(|slots| slot_totals(node, slots)),
+        nodes,
+        absent,
+    }
 }
 
 fn fault_texts(
@@ -134,18 +144,18 @@ pub(crate) async fn slot(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
     let nodes = nodes.unwrap_or_default();
     let named = |id: NodeId| {
         let member = nodes.iter().find(|member| member.id == id);
-        json!({ "id": hex(id.0), "name": member.map(|member| &member.name) })
+        SlotHolder { id: hex(id.0), name: member.map(|member| member.name.to_string()) }
     };
     let row = found.as_ref().map(|(_, row)| row);
     let copies = row.into_iter().flat_map(|row| row.holders().skip(1));
-    Ok(reply::json(&json!({
-        "dataInfoId": id.to_string(),
-        "slot": found.as_ref().map(|(slot, _)| slot.0),
-        "counter": row.map(|row| row.epoch.0),
-        "complete": row.map(|row| row.is_complete),
-        "owner": row.map(|row| named(row.owner)),
-        "copies": copies.map(named).collect::<Vec<_>>(),
-    })))
+    Ok(reply::json(&SlotPlacement {
+        data_info_id: id.to_string(),
+        slot: found.as_ref().map(|(slot, _)| slot.0),
+        epoch: row.map(|row| row.epoch.0),
+        complete: row.map(|row| row.is_complete),
+        owner: row.map(|row| named(row.owner)),
+        replicas: copies.map(named).collect(),
+    }))
 }
 
 /// `/api/cluster/drain?node=` and `/api/cluster/undrain?node=`: moves all slots off a node, or lets
@@ -279,62 +289,84 @@ pub(crate) fn parse_replica_count(name: &'static str, text: &str) -> Result<u8, 
     })
 }
 
-fn raft_json(raft: &RaftStatus) -> Value {
+fn raft_view(raft: &RaftStatus) -> RaftView {
     let addresses = raft.voter_addresses.iter();
-    let addresses = addresses.map(|(id, address)| (hex(id.0), address));
-    json!({
-        "term": raft.term, "written": raft.last_index, "applied": raft.applied,
-        "silenceMs": raft.last_contact_age.map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)),
-        "voters": raft.voters.iter().map(|id| hex(id.0)).collect::<Vec<_>>(),
-        "addresses": addresses.collect::<BTreeMap<_, _>>(),
-    })
+    RaftView {
+        term: raft.term,
+        written: raft.last_index,
+        applied: raft.applied,
+        silence_ms: raft
+            .last_contact_age
+            .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+        voters: raft.voters.iter().map(|id| hex(id.0)).collect(),
+        addresses: addresses.map(|(id, address)| (hex(id.0), address.clone())).collect(),
+    }
 }
 
-fn entry(line: &NodeLine<'_>, counts: Option<&CoreCounts>, cluster: &ClusterFacts) -> Value {
+fn slot_totals(node: &dyn AdminNode, slots: &SlotFacts) -> SlotTotals {
+    SlotTotals {
+        count: slots.count,
+        moving: slots.moving,
+        incomplete: slots.incomplete,
+        out_of_sync: slots.out_of_sync,
+        under_replicated: slots.under_replicated,
+        replica_count: slots.replica_count,
+        lacking_copies: slots.lacking_copies,
+        is_rebalancing_paused: node.meta().is_rebalancing_paused(),
+    }
+}
+
+fn node_status(
+    line: &NodeLine<'_>,
+    cluster: &ClusterFacts,
+    counts: Option<&CoreCounts>,
+    pressure: Option<NodePressure>,
+) -> NodeStatus {
     let (member, slots) = (line.node, cluster.slots.as_ref());
     let slots = slots.filter(|_| line.absent_since_ms.is_none());
     let held = slots.map(|slots| {
         let (owned, copied) = slots.held.get(&member.id).copied().unwrap_or_default();
-        let is_leaving = slots.leaving.contains(&member.id);
-        json!({ "owned": owned, "copied": copied, "leaving": is_leaving })
+        let leaving = slots.leaving.contains(&member.id);
+        NodeSlots { owned: owned as u64, copied: copied as u64, leaving }
     });
     let release = Release::parse(member.release());
-    json!({
-        "id": hex(member.id.0),
-        "name": member.name,
-        "state": line.state,
-        "absentSinceMs": line.absent_since_ms,
-        "roles": member.roles.to_string(),
-        "leads": cluster.leader == Some(member.id),
-        "incarnation": hex(member.incarnation),
-        "address": member.advertised.links,
-        "clientsAt": member.advertised.clients,
-        "zone": member.zone,
-        "weight": member.weight,
-        "failureDomain": member.failure_domain(),
-        "version": release.version,
-        "commit": release.commit,
-        "slots": held,
-        "counts": counts.copied().map(counts_json),
-    })
+    NodeStatus {
+        id: hex(member.id.0),
+        name: member.name.to_string(),
+        state: line.state.to_owned(),
+        absent_since_ms: line.absent_since_ms,
+        roles: member.roles.to_string(),
+        leads: cluster.leader == Some(member.id),
+        incarnation: hex(member.incarnation),
+        address: member.advertised.links.to_string(),
+        clients_at: member.advertised.clients.as_deref().map(str::to_owned),
+        zone: member.zone.to_string(),
+        weight: member.weight,
+        failure_domain: member.failure_domain().to_owned(),
+        version: release.version.to_owned(),
+        commit: release.commit.map(str::to_owned),
+        slots: held,
+        counts: counts.map(node_counts),
+        pressure,
+    }
 }
 
-fn unhealthy_json(node: &UnhealthyNode) -> Value {
-    json!({
-        "id": hex(node.id.0),
-        "name": node.name,
-        "address": node.address,
-        "state": faults::state(node),
-        "reasons": node.reasons,
-    })
+fn node_reasons(node: &UnhealthyNode) -> NodeReasons {
+    NodeReasons {
+        id: hex(node.id.0),
+        name: node.name.to_string(),
+        address: node.address.to_string(),
+        state: faults::state(node).to_owned(),
+        reasons: node.reasons.clone(),
+    }
 }
 
-fn counts_json(counts: CoreCounts) -> Value {
-    json!({
-        "clients": counts.connections,
-        "publishers": counts.publishers,
-        "subscribers": counts.subscribers,
-    })
+fn node_counts(counts: &CoreCounts) -> NodeCounts {
+    NodeCounts {
+        clients: counts.connections,
+        publishers: counts.publishers,
+        subscribers: counts.subscribers,
+    }
 }
 
 fn hex(id: u64) -> String {

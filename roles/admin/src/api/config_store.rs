@@ -6,20 +6,22 @@ pub(crate) mod history;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use rollcall_base::admin_api::change::ChangeResponse;
+use rollcall_base::admin_api::config_store::{
+    EntryDescription, EntryExport, EntryPage, EntryWrite,
+};
+use rollcall_base::admin_api::envelope::Envelope;
 use rollcall_base::http::json_stream::JsonStream;
 use rollcall_base::http::params::Params;
-use rollcall_base::http::reply::{self, ApiError, GenericResponse};
+use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{
-    ConfigEntry, ConfigKey, DEFAULT_NAMESPACE, GrayRule, address_list,
-};
+use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey, DEFAULT_NAMESPACE, address_list};
 use rollcall_core::meta::namespaces::{is_alias, resolve};
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_io::http::HttpResponse;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::ApiCall;
 use super::chunked::{self, TimerPacing};
@@ -37,57 +39,6 @@ use crate::survey::listeners::cluster_listeners;
 const KEY_PARAMETERS: [&str; 3] = ["namespace", "group", "dataId"];
 /// The command that marks its writes in the history, with the parameter `via`.
 const IMPORT_COMMAND: &str = "import-nacos";
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct EntryJson<'a> {
-    namespace: &'a str,
-    group: &'a str,
-    data_id: &'a str,
-    #[serde(rename = "type")]
-    kind: &'a str,
-    app: &'a str,
-    description: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    tags: &'a str,
-    bytes: usize,
-    created_ms: u64,
-    modified_ms: u64,
-    /// Only for those who may read the content, because a short one can be found from its MD5.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    md5: Option<&'a str>,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    encrypted_data_key: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    gray: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    beta_ips: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    gray_tag: Option<&'a str>,
-}
-
-impl<'a> EntryJson<'a> {
-    fn without_content(entry: &'a ConfigEntry, may_read: bool) -> Self {
-        let key = entry.key();
-        Self {
-            namespace: key.namespace(),
-            group: key.group(),
-            data_id: key.data_id(),
-            kind: entry.kind(),
-            app: entry.app(),
-            description: entry.description(),
-            bytes: entry.content().len(),
-            created_ms: entry.created_ms(),
-            modified_ms: entry.modified_ms(),
-            md5: may_read.then(|| entry.md5()),
-            tags: entry.tags(),
-            encrypted_data_key: "",
-            gray: entry.gray_name(),
-            beta_ips: entry.gray().and_then(GrayRule::beta_addresses),
-            gray_tag: entry.gray().and_then(GrayRule::selected_tag),
-        }
-    }
-}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -132,9 +83,9 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
 }
 
 async fn write_entry(out: &mut JsonStream<TimerPacing>, entry: &ConfigEntry) {
-    let fields = EntryJson {
-        encrypted_data_key: entry.data_key(),
-        ..EntryJson::without_content(entry, true)
+    let fields = EntryDescription {
+        encrypted_data_key: entry.data_key().to_owned(),
+        ..EntryDescription::without_content(entry, true)
     };
     out.object(&fields, &[("content", entry.content())]).await;
 }
@@ -150,11 +101,10 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
         let entries = found
             .entries
             .iter()
-            .map(|it| EntryJson::without_content(it, rights.may_read(it.key())));
-        out.values("{\"configs\":[", entries).await;
-        out.raw("],\"next\":").await;
-        out.value(&found.next).await;
-        out.raw("}").await;
+            .map(|it| EntryDescription::without_content(it, rights.may_read(it.key())));
+        let envelope = Envelope::of(&EntryPage::<()> { configs: Vec::new(), next: found.next });
+        out.values(&envelope.head, entries).await;
+        out.raw(&envelope.tail).await;
     })
     .await
 }
@@ -166,13 +116,12 @@ pub(crate) async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     let is_stale = settings::may_be_stale(node).await;
     let store = node.meta().configs().clone();
     chunked::respond(async move |out| {
-        out.raw("{\"configs\":[").await;
+        out.raw(&Envelope::of(&EntryExport::<()>::default()).head).await;
         chunked::write_records(out, &store, |entry| selection.takes(entry)).await;
         let ExportSelection { unreadable, elsewhere, gray, .. } = selection;
-        out.raw(&format!(
-            "],\"unreadable\":{unreadable},\"elsewhere\":{elsewhere},\"gray\":{gray},\"stale\":{is_stale}}}"
-        ))
-        .await;
+        let export =
+            EntryExport::<()> { configs: Vec::new(), unreadable, elsewhere, gray, stale: is_stale };
+        out.raw(&Envelope::of(&export).tail).await;
     })
     .await
 }
@@ -212,7 +161,7 @@ pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
     let stored = editor(node, call)?.put(&key, edit).await?;
     let warnings = warnings_of(node, call, std::slice::from_ref(&stored.entry)).await;
     let data =
-        json!({ "md5": stored.entry.md5(), "changed": stored.is_changed, "warnings": warnings });
+        EntryWrite { md5: stored.entry.md5().to_owned(), changed: stored.is_changed, warnings };
     let detail = format!("bytes={}", stored.entry.content().len());
     Ok(with_detail(success(data), detail))
 }
@@ -374,5 +323,5 @@ fn body<T: DeserializeOwned>(call: &ApiCall) -> Result<T, ApiError> {
 }
 
 fn success(data: impl Serialize) -> HttpResponse {
-    reply::json(&GenericResponse { success: true, message: None, data })
+    reply::json(&ChangeResponse::confirmed(Some(data), Vec::new()))
 }

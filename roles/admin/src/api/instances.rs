@@ -1,8 +1,8 @@
 //! Lists the instances of a service, and sets, lifts and lists their overrides.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use rollcall_base::admin_api::instances::{InstanceOverride, OverrideList};
 use rollcall_base::http::instances::{instances_response, parse_override_change};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, ChangedService};
@@ -12,7 +12,6 @@ use rollcall_core::meta::overrides::{Override, OverrideChange, all_overrides};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::http::HttpResponse;
-use serde_json::json;
 
 use super::ApiCall;
 use crate::node::AdminNode;
@@ -70,15 +69,19 @@ pub(crate) async fn list_overrides(
         if !named.as_ref().map_or(is_in_scope, |it| *it == service) {
             continue;
         }
-        rows.extend(stored.entries().iter().map(|entry| {
-            json!({
-                "service": service.data_id(), "instanceId": service.instance_id(), "group": service.group(),
-                "address": address.to_string(), "enabled": entry.edits.enabled, "weight": entry.edits.weight,
-                "metadata": entry.edits.metadata, "pinned": entry.is_pinned, "author": entry.author.to_string(),
-            })
+        rows.extend(stored.entries().iter().map(|entry| InstanceOverride {
+            service: service.data_id().to_owned(),
+            instance_id: service.instance_id().to_owned(),
+            group: service.group().to_owned(),
+            address: address.to_string(),
+            enabled: entry.edits.enabled,
+            weight: entry.edits.weight,
+            metadata: entry.edits.metadata.clone(),
+            pinned: entry.is_pinned,
+            author: entry.author.to_string(),
         }));
     }
-    Ok(reply::json(&BTreeMap::from([("overrides", rows)])))
+    Ok(reply::json(&OverrideList { overrides: rows }))
 }
 
 /// `POST /api/instances/override` and `/api/instances/lift`, with `?service=&group=&instanceId=&address=`.

@@ -3,7 +3,8 @@
 
 use std::net::SocketAddr;
 
-use rollcall_base::http::instances::InstanceJson;
+use rollcall_base::admin_api::instances::InstanceJson;
+use rollcall_base::admin_api::services::ConnectionDetails;
 use rollcall_base::http::params::canonical;
 use rollcall_core::meta::overrides::EffectiveInstance;
 use rollcall_core::model::names::RegisterId;
@@ -188,37 +189,19 @@ pub(crate) fn redact_ids(value: &mut Value) {
 }
 
 /// The details of a connection. SOFARegistry has no equivalent.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ConnectionJson<'a> {
-    address: String,
-    core: u16,
-    protocol: &'a str,
-    client_version: Option<&'a str>,
-    app_name: Option<&'a str>,
-    access_keys: Vec<&'a str>,
-    labels: serde_json::Map<String, serde_json::Value>,
-    received_bytes: u64,
-    sent_bytes: u64,
-    opened_timestamp: u64,
-    publishers: u64,
-    subscribers: u64,
-    watchers: u64,
-}
-
-pub(crate) fn connection(row: &ConnectionRow) -> ConnectionJson<'_> {
+pub(crate) fn connection(row: &ConnectionRow) -> ConnectionDetails {
     let labels = row
         .client_info
         .labels
         .iter()
         .map(|(name, value)| (name.to_string(), value.to_string().into()));
-    ConnectionJson {
+    ConnectionDetails {
         address: canonical(row.address).to_string(),
         core: row.core.0,
-        protocol: &row.protocol,
-        client_version: row.client_info.client_version.as_deref(),
-        app_name: row.app.as_deref(),
-        access_keys: row.keys.iter().map(|it| it.as_str()).collect(),
+        protocol: row.protocol.to_string(),
+        client_version: row.client_info.client_version.as_deref().map(str::to_owned),
+        app_name: row.app.as_deref().map(str::to_owned),
+        access_keys: row.keys.iter().map(ToString::to_string).collect(),
         labels: labels.collect(),
         received_bytes: row.received_bytes,
         sent_bytes: row.sent_bytes,

@@ -5,6 +5,9 @@ mod input;
 pub(crate) mod nacos;
 mod patterns;
 
+use rollcall_base::admin_api::access::{
+    KeyCredentials, KeyDescription, KeyPreview, KeyPreviewResponse,
+};
 use rollcall_base::config::redaction::redact;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply;
@@ -17,7 +20,7 @@ use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpResponse;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{ApiCall, centers, meta, openness};
 use crate::node::AdminNode;
@@ -37,21 +40,24 @@ pub(crate) async fn list(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     reply::json(&entries.collect::<Vec<_>>())
 }
 
-fn describe(name: &str, key: &AccessKey, now_ms: u64) -> Value {
-    let mut entry = json!({
-        "accessKey": name, "publish": key.publish, "subscribe": key.subscribe, "may": key.power(),
-        "readConfig": key.read_config, "writeConfig": key.write_config,
+fn describe(name: &str, key: &AccessKey, now_ms: u64) -> KeyDescription {
+    let credentials = (!key.is_plain()).then(|| KeyCredentials {
+        has_password: key.password_hash.is_some(),
+        imported: key.imported.is_some(),
+        changed_since_import: key.imported == Some(ImportState::Changed),
+        overlap_until_ms: key.overlap_until_ms(now_ms),
     });
-    if !key.is_plain() {
-        entry["hasPassword"] = key.password_hash.is_some().into();
-        entry["imported"] = key.imported.is_some().into();
-        entry["changedSinceImport"] = (key.imported == Some(ImportState::Changed)).into();
-        entry["overlapUntilMs"] = key.overlap_until_ms(now_ms).into();
+    KeyDescription {
+        access_key: name.to_owned(),
+        publish: key.publish.clone(),
+        subscribe: key.subscribe.clone(),
+        may: key.power(),
+        read_config: key.read_config.clone(),
+        write_config: key.write_config.clone(),
+        credentials,
+        shared_with_nacos: first_user::is_shared(key),
+        secret_key: None,
     }
-    if first_user::is_shared(key) {
-        entry["sharedWithNacos"] = true.into();
-    }
-    entry
 }
 
 /// Why this key cannot be stored. The node's settings must be current.
@@ -102,10 +108,10 @@ async fn preview(
     node: &dyn AdminNode,
     call: &ApiCall,
     command: MetaCommand,
-    warnings: &[String],
+    warnings: Vec<String>,
 ) -> HttpResponse {
-    let lines = openness::foresee(node, &call.access, &[command]).await;
-    reply::json(&json!({"success": true, "data": {"cutOffs": lines}, "warnings": warnings}))
+    let cut_offs = openness::foresee(node, &call.access, &[command]).await;
+    reply::json(&KeyPreviewResponse { success: true, data: KeyPreview { cut_offs }, warnings })
 }
 
 fn put(node: &dyn AdminNode, name: &str, key: &AccessKey) -> MetaCommand {
@@ -137,13 +143,13 @@ async fn store(
         return Ok(reply::refused(&why));
     }
     if request == KeyRequest::Preview {
-        return Ok(preview(node, call, put(node, name, &key), &warnings).await);
+        return Ok(preview(node, call, put(node, name, &key), warnings).await);
     }
     let mut data = describe(name, &key, node.wall_ms());
     if let (Some(root), None) = (&call.access.root_secret, &key.password_hash) {
-        data["secretKey"] = key.secret(root, name).into();
+        data.secret_key = Some(key.secret(root, name));
     }
-    let commands = vec![put(node, name, &key)];
+    let (commands, data) = (vec![put(node, name, &key)], json!(data));
     openness::apply_with_effects(node, &call.access, commands, Some(data), warnings, Vec::new())
         .await
 }
@@ -288,7 +294,7 @@ pub(crate) async fn remove(
     let remove =
         MetaCommand::Remove { version: meta::next_version(node, &data_info_id), data_info_id };
     if request == KeyRequest::Preview {
-        return Ok(preview(node, call, remove, &[]).await);
+        return Ok(preview(node, call, remove, Vec::new()).await);
     }
     openness::apply(node, &call.access, vec![remove], None).await
 }

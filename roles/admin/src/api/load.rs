@@ -7,7 +7,7 @@ use super::{ApiCall, cluster};
 use crate::node::{AdminNode, label};
 use crate::peer_query::Survey;
 use crate::peers::{ask, peer_queries};
-use crate::survey::load::NodeLoad;
+use crate::survey::load::local_load;
 
 peer_queries! {
     // Another release has other counters, which decoding would lose.
@@ -18,11 +18,11 @@ peer_queries! {
 pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let facts = node.cluster().zip(call.params.value("node"));
     let Some((facts, name)) = facts else {
-        return Ok(json(&NodeLoad::local(node).await?));
+        return Ok(json(&local_load(node).await?));
     };
     let target = cluster::find(&facts, name)?;
     if target.id == facts.node {
-        return Ok(json(&NodeLoad::local(node).await?));
+        return Ok(json(&local_load(node).await?));
     }
     let body = ask(node, target.id, Load).await;
     let body = body.map_err(|_| ApiError::Unavailable {

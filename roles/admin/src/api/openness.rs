@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_base::admin_api::change::ChangeResponse;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
 use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, KeyEdits, Pattern, Permission};
@@ -13,7 +14,6 @@ use rollcall_core::meta::config_store::ConfigWrite;
 use rollcall_core::meta::{Blacklist, MetaCommand, MetaState};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpResponse;
-use serde::Serialize;
 use serde_json::Value;
 
 use crate::node::AdminNode;
@@ -224,17 +224,6 @@ pub(super) async fn foresee(
     cut_offs(node, access, &key_edits(commands)).await.lines("would cut off")
 }
 
-/// The response to a change that may open the registry.
-#[derive(Serialize)]
-struct ChangeResponse<'a> {
-    success: bool,
-    message: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<Value>,
-    #[serde(skip_serializing_if = "<[String]>::is_empty")]
-    warnings: &'a [String],
-}
-
 /// Commits the commands in order, up to the first refusal. The response has `data`, and warns about
 /// each way in which access has changed.
 pub(super) async fn apply(
@@ -302,9 +291,9 @@ pub(super) async fn apply_with_effects(
             .push(format!("the change has {more} more side effects; see `rollcall access list`"));
     }
     warnings.extend(clients.lines("cuts off"));
-    let mut response =
-        reply::json(&ChangeResponse { success: true, message: None, data, warnings: &warnings });
-    response.extensions_mut().insert(ChangeWarnings(warnings));
+    let confirmation = ChangeResponse::confirmed(data, warnings);
+    let mut response = reply::json(&confirmation);
+    response.extensions_mut().insert(ChangeWarnings(confirmation.warnings));
     Ok(reply::with_result(response, ChangeResult::Applied(affected)))
 }
 

@@ -7,19 +7,22 @@ use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use rollcall_base::admin_api::envelope::Envelope;
+use rollcall_base::admin_api::services::{
+    ClientList, ConnectedClient, RegistrationList, ServiceList,
+};
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::gateway::stored::Author;
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::query::ConnectionRow;
 use rollcall_io::http::HttpResponse;
-use serde::Serialize;
 
 use super::rows::RowResponse;
 use super::{ApiCall, json as shape};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{RowFilter, ScanTable};
-use crate::scan::registration::RegistrationList;
+use crate::scan::registration::text_bytes;
 use crate::scan::{ClusterScan, ResultBudget, ScanRow, search_rows};
 use crate::survey::listing::{ServiceListing, ServiceSearch};
 
@@ -32,15 +35,15 @@ pub(crate) async fn services(
     RowResponse::respond(node, async move |out| {
         let node = Rc::clone(&out.node);
         let listing = ServiceListing::find(&*node, &search).await?;
-        out.raw("{\"services\":[").await;
+        let (totals, silent) = (listing.totals, labels(&listing.silent));
+        let envelope = Envelope::of(&ServiceList { services: Vec::new(), totals, silent });
+        out.raw(&envelope.head).await;
         for (number, service) in listing.services.iter().enumerate() {
             out.raw(if number == 0 { "" } else { "," }).await;
             out.value(&service.entry()).await;
             out.check()?;
         }
-        out.raw("],\"totals\":").await;
-        out.value(&listing.totals).await;
-        end(out, &listing.silent).await;
+        out.raw(&envelope.tail).await;
         Ok(())
     })
     .await
@@ -74,7 +77,7 @@ pub(crate) async fn registrations(
             }
             let names = [&row.service, &row.instance_id, &row.group, &row.client];
             if let Entry::Vacant(entry) = found.entry((row.kind, names.map(String::clone), alias)) {
-                budget.add(2 * row.bytes())?;
+                budget.add(2 * text_bytes(&row))?;
                 entry.insert(*row);
             }
             Ok(())
@@ -103,7 +106,7 @@ pub(crate) async fn clients(
         let filter = RowFilter { named: String::new(), address };
         let mut scan = ClusterScan::new(&*node);
         let mut separator = "";
-        out.raw("{\"clients\":[").await;
+        out.raw(&Envelope::of(&ClientList::default()).head).await;
         let each = async |name: Name, row: ScanRow| {
             let ScanRow::Connection(row) = row else {
                 return Ok(());
@@ -111,8 +114,8 @@ pub(crate) async fn clients(
             write_client(out, std::mem::replace(&mut separator, ","), &name, &row).await
         };
         search_rows(&mut scan, ScanTable::Connections, &filter, each).await?;
-        out.raw("]").await;
-        end(out, &scan.into_silent()).await;
+        let silent = labels(&scan.into_silent());
+        out.raw(&Envelope::of(&ClientList { clients: Vec::new(), silent }).tail).await;
         Ok(())
     })
     .await
@@ -124,25 +127,13 @@ async fn write_client(
     node: &str,
     row: &ConnectionRow,
 ) -> Result<(), QueryError> {
-    #[derive(Serialize)]
-    struct ClientJson<'a> {
-        #[serde(flatten)]
-        connection: shape::ConnectionJson<'a>,
-        node: Option<&'a str>,
-    }
-    let client = ClientJson {
+    let client = ConnectedClient {
         connection: shape::connection(row),
-        node: Some(node).filter(|name| !name.is_empty()),
+        node: (!node.is_empty()).then(|| node.to_owned()),
     };
     out.raw(separator).await;
     out.value(&client).await;
     out.check()
-}
-
-async fn end(out: &mut RowResponse, silent: &[NodeRecord]) {
-    out.raw(",\"silent\":").await;
-    out.value(&labels(silent)).await;
-    out.raw("}").await;
 }
 
 fn labels(nodes: &[NodeRecord]) -> Vec<String> {

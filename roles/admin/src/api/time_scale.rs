@@ -1,10 +1,10 @@
 //! Shows and switches the scale of `lastRefTime` in Nacos lists.
 
+use rollcall_base::admin_api::settings::TimeScaleSetting;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::meta::time_scale;
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_io::http::HttpResponse;
-use serde_json::json;
 
 use super::ApiCall;
 use crate::node::AdminNode;
@@ -12,7 +12,7 @@ use crate::settings;
 
 /// `GET /api/nacos/last-ref-time`.
 pub(crate) async fn show(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
-    reply::json(&json!({"scale": time_scale::current(&node.meta()).as_str()}))
+    reply::json(&TimeScaleSetting { scale: time_scale::current(&node.meta()).as_str().to_owned() })
 }
 
 /// `POST /api/nacos/last-ref-time?scale=`.

@@ -6,8 +6,10 @@ mod plan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use rollcall_base::admin_api::change::ChangeResponse;
+use rollcall_base::admin_api::cluster::Recovery;
 use rollcall_base::http::params::{Params, json_body};
-use rollcall_base::http::reply::{self, ApiError, GenericResponse};
+use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::http::HttpResponse;
 use serde_json::json;
@@ -72,13 +74,14 @@ fn absent_voter(cluster: &ClusterFacts, name: &str) -> Option<NodeId> {
 /// meta nodes was permanently lost.
 pub(crate) async fn recover(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     match node.recover().await {
-        Ok(resumed) => reply::json(&GenericResponse {
-            success: true,
-            message: None,
-            data: json!({
-                "generation": resumed.generation, "place": resumed.last_index, "unsure": resumed.unconfirmed,
-            }),
-        }),
+        Ok(resumed) => {
+            let recovery = Recovery {
+                generation: resumed.generation,
+                log_index: resumed.last_index,
+                unconfirmed: resumed.unconfirmed,
+            };
+            reply::json(&ChangeResponse::confirmed(Some(recovery), Vec::new()))
+        }
         Err(why) => reply::refused(&why),
     }
 }

@@ -12,7 +12,6 @@ use rollcall_core::meta::config_store::{
 };
 use rollcall_core::model::listeners::GrayListeners;
 use rollcall_core::model::names::Name;
-use serde::{Deserialize, Serialize};
 
 use super::{CHANGED, ConfigEditor, condition, find, find_version, invalid};
 use crate::config_checks::warnings;
@@ -20,6 +19,7 @@ use crate::node::AdminNode;
 use crate::settings;
 use crate::survey::listeners::cluster_listeners;
 
+pub use rollcall_base::admin_api::config_store::{GrayStatus, GraySummary};
 pub use rollcall_core::meta::config_store::address_list;
 
 /// How the error for a gray version that does not exist begins.
@@ -29,36 +29,6 @@ pub const NO_SUCH_GRAY: &str = "no gray version";
 pub const REPOLL_WAIT: Duration = Duration::from_millis(500);
 /// The number of addresses that a warning names.
 const NAMED_ADDRESSES_MAX: usize = 5;
-
-/// The gray versions of an entry, and their listeners on all nodes.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct GrayStatus {
-    /// In their order of precedence.
-    pub versions: Vec<GraySummary>,
-    /// The number of listeners that match no rule.
-    pub ordinary_listeners: usize,
-    /// The nodes that did not respond, and whose listeners are not counted.
-    pub unanswered: Vec<Name>,
-}
-
-/// One gray version, without its content.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct GraySummary {
-    /// `beta` or `tag_T`.
-    pub name: String,
-    /// The addresses of a beta, or the tag.
-    pub rule: String,
-    /// The size of the content.
-    pub bytes: usize,
-    /// When it was last published, in Unix milliseconds.
-    pub modified_ms: u64,
-    /// The number of listeners that get it.
-    pub listeners: usize,
-    /// What an operator should check.
-    pub warnings: Vec<String>,
-}
 
 /// What a promotion may replace.
 pub(crate) enum Replaces {
@@ -81,34 +51,32 @@ enum PromotionRisk {
     Outdated,
 }
 
-impl GrayStatus {
-    /// Asks all nodes for the listeners of an entry. It checks no permission.
-    pub(crate) async fn of(node: &dyn AdminNode, key: &ConfigKey) -> Self {
-        let found = cluster_listeners(node, key).await;
-        let (counted, is_complete) = (&found.list.gray, found.unanswered.is_empty());
-        let store = node.meta().configs().clone();
-        let summary = |gray: &ConfigEntry, rule: &GrayRule, outdated: Option<String>| {
-            let listeners = counted.counts.get(rule.name()).copied().unwrap_or_default();
-            let unmatched = unmatched_warning(rule, listeners, counted).filter(|_| is_complete);
-            GraySummary {
-                name: rule.name().to_owned(),
-                rule: expression(rule).to_owned(),
-                bytes: gray.content().len(),
-                modified_ms: gray.modified_ms(),
-                listeners,
-                warnings: unmatched.into_iter().chain(outdated).collect(),
-            }
-        };
-        let mut versions = Vec::new();
-        for gray in store.gray_versions(key) {
-            let outdated = outdated_warning(node, gray, store.get(key).map(Arc::as_ref)).await;
-            versions.extend(gray.gray().map(|rule| summary(gray, rule, outdated)));
+/// Asks all nodes for the listeners of an entry. It checks no permission.
+pub(crate) async fn status_of(node: &dyn AdminNode, key: &ConfigKey) -> GrayStatus {
+    let found = cluster_listeners(node, key).await;
+    let (counted, is_complete) = (&found.list.gray, found.unanswered.is_empty());
+    let store = node.meta().configs().clone();
+    let summary = |gray: &ConfigEntry, rule: &GrayRule, outdated: Option<String>| {
+        let listeners = counted.counts.get(rule.name()).copied().unwrap_or_default();
+        let unmatched = unmatched_warning(rule, listeners, counted).filter(|_| is_complete);
+        GraySummary {
+            name: rule.name().to_owned(),
+            rule: expression(rule).to_owned(),
+            bytes: gray.content().len(),
+            modified_ms: gray.modified_ms(),
+            listeners,
+            warnings: unmatched.into_iter().chain(outdated).collect(),
         }
-        Self {
-            versions,
-            ordinary_listeners: found.list.count.saturating_sub(counted.counts.values().sum()),
-            unanswered: found.unanswered,
-        }
+    };
+    let mut versions = Vec::new();
+    for gray in store.gray_versions(key) {
+        let outdated = outdated_warning(node, gray, store.get(key).map(Arc::as_ref)).await;
+        versions.extend(gray.gray().map(|rule| summary(gray, rule, outdated)));
+    }
+    GrayStatus {
+        versions,
+        ordinary_listeners: found.list.count.saturating_sub(counted.counts.values().sum()),
+        unanswered: found.unanswered,
     }
 }
 

@@ -19,7 +19,7 @@ use crate::node::AdminNode;
 use crate::settings;
 use writer::ImportWriter;
 
-pub use rollcall_base::config_store::import_report::{ImportAction, ImportReport};
+pub use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
 
 /// A batch that the caller may write, compared with the store.
 pub(crate) struct CheckedImport {

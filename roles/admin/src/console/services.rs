@@ -2,6 +2,7 @@
 //! with sorting and totals. Each page takes one incremental scan, which does not delay clients.
 
 use maud::{Markup, html};
+use rollcall_base::admin_api::services::ServiceTotals;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::model::version::DatumVersion;
 
@@ -11,7 +12,7 @@ use super::paging::List;
 use super::{PageContext, figures, parts};
 use crate::survey::health::HealthFilter;
 use crate::survey::listing::{
-    FoundService, ServiceListing, ServiceOrder, ServiceSearch, Totals, count_instances,
+    FoundService, ServiceListing, ServiceOrder, ServiceSearch, count_instances,
 };
 
 const SERVICES: List = List::new("", "offset");
@@ -80,7 +81,7 @@ fn form(context: &PageContext<'_>, search: &ServiceSearch, listing: &ServiceList
     } }
 }
 
-fn totals(totals: &Totals) -> Markup {
+fn totals(totals: &ServiceTotals) -> Markup {
     let all = [
         (totals.services, "service"),
         (totals.publishers, "publisher"),

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use rollcall_base::admin_api::history::{Acknowledged, SubscriberList, SubscriberStatus};
 use rollcall_base::http::history::parse_filter;
 use rollcall_base::http::params::{Params, canonical};
 use rollcall_base::http::reply::{self, ApiError};
@@ -11,7 +12,6 @@ use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::query::{Query, Selection, SubscriberRow};
 use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::notes;
 use crate::gather::{deadline, for_each};
@@ -58,17 +58,27 @@ pub(crate) async fn list(node: &dyn AdminNode, params: &Params) -> Result<HttpRe
     let rows = rows.into_iter().take(filter.limit).map(|(node, row)| {
         let (acknowledged, at_ms) = row.acknowledged.unzip();
         let version = version.filter(|_| service.as_ref() == Some(&row.service));
-        json!({
-            "service": row.service.data_id(), "group": row.service.group(), "instanceId": row.service.instance_id(),
-            "address": row.address, "app": row.app, "node": node,
-            "acknowledgedVersion": acknowledged, "acknowledgedAtMs": at_ms, "acknowledgedAt": at_ms.map(utc),
-            "isCurrent": version.map(|version| acknowledged >= Some(version)),
-        })
+        SubscriberStatus {
+            service: row.service.data_id().to_owned(),
+            group: row.service.group().to_owned(),
+            instance_id: row.service.instance_id().to_owned(),
+            address: row.address,
+            app: row.app.clone(),
+            node: node.clone(),
+            acknowledged: Acknowledged {
+                acknowledged_version: acknowledged,
+                acknowledged_at_ms: at_ms,
+                acknowledged_at: at_ms.map(utc),
+                is_current: version.map(|version| acknowledged >= Some(version)),
+            },
+        }
     });
-    Ok(reply::json(&json!({
-        "subscribers": rows.collect::<Vec<_>>(), "version": version,
-        "truncated": is_truncated, "unanswered": results.unresponsive,
-    })))
+    Ok(reply::json(&SubscriberList {
+        subscribers: rows.collect(),
+        version,
+        truncated: is_truncated,
+        unanswered: results.unresponsive,
+    }))
 }
 
 /// This node's subscribers that match the filter, or `None` if a core does not respond.

@@ -1,5 +1,6 @@
 //! The services, registrations and connections of this node that match an operator's search.
 
+use rollcall_base::admin_api::services::{Registration, RegistrationKind};
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::limits;
 use rollcall_core::model::names::{DataInfoId, NodeId};
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::address::AddressSearch;
 use super::page::{self, Page, Table, convert};
-use super::registration::{Registration, RegistrationKind};
+use super::registration::{from_publisher, from_row, text_bytes};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{ScanRequest, ScanTable};
 
@@ -31,7 +32,7 @@ impl ScanRow {
         match self {
             Self::Datum(DatumRow { data_info_id, .. })
             | Self::Subscribed(SubscribedRow { data_info_id, .. }) => id_bytes(data_info_id),
-            Self::Registration(_, registration) => registration.bytes(),
+            Self::Registration(_, registration) => text_bytes(registration),
             Self::Connection(row) => {
                 let labels =
                     row.client_info.labels.iter().map(|(name, value)| name.len() + value.len());
@@ -95,7 +96,7 @@ impl<'a> RowSelector<'a> {
             return None;
         }
         let alias = row.publisher.register_id.alias().to_string();
-        let registration = Registration::of_publisher(&self.node.meta(), row);
+        let registration = from_publisher(&self.node.meta(), row);
         Some(ScanRow::Registration(alias, Box::new(registration)))
     }
 
@@ -110,8 +111,7 @@ impl<'a> RowSelector<'a> {
         {
             return None;
         }
-        let registration =
-            Registration { scope: scope.map(str::to_owned), ..Registration::new(kind, row) };
+        let registration = Registration { scope: scope.map(str::to_owned), ..from_row(kind, row) };
         let alias = row.regist_id.alias().to_string();
         Some(ScanRow::Registration(alias, Box::new(registration)))
     }

@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use rollcall_base::admin_api::config_store::ClusterListeners;
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::ConfigKey;
 use rollcall_core::model::listeners::{ListenerList, ListenerState};
-use rollcall_core::model::names::{CoreId, Name};
+use rollcall_core::model::names::CoreId;
 use rollcall_core::query::{Query, QueryResult};
-use serde::Serialize;
 
 use super::SurveyResults;
 use crate::gather::{cores, unexpected_answer};
@@ -20,14 +20,6 @@ peer_queries! {
     ListenersQuery(key: ConfigKey) -> json(ListenerList) = Console(Survey::Listeners(key));
     ListenersAfter(key: ConfigKey, after: Option<ListenerPosition>) -> json(ListenerList)
         = Console(Survey::ListenersAfter(key, after));
-}
-
-#[derive(Serialize)]
-pub(crate) struct ClusterListeners {
-    #[serde(flatten)]
-    pub(crate) list: ListenerList,
-    /// The nodes that did not respond.
-    pub(crate) unanswered: Vec<Name>,
 }
 
 /// Listeners are sorted by state and address. A page starts after such a position.

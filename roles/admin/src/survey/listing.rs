@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use rollcall_base::admin_api::services::{ServiceEntry, ServiceTotals};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::protocol::nacos::tools;
-use serde::{Deserialize, Serialize};
 
 use super::health::{self, HealthFilter, cluster_health};
 use super::services::ServiceSummary;
@@ -115,23 +115,6 @@ pub(crate) struct FoundService {
     pub(crate) providers: Vec<String>,
 }
 
-/// A service in the response of `/api/services`.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ServiceEntry {
-    /// The name of the service.
-    pub service: String,
-    /// The instance id, which is the service's namespace.
-    pub instance_id: String,
-    /// The group of the service.
-    pub group: String,
-    /// The number of its publishers.
-    pub publishers: u64,
-    pub(crate) subscribers: u64,
-    /// A string, because some JSON parsers lose precision on 64-bit numbers.
-    pub(crate) version: String,
-}
-
 impl FoundService {
     pub(crate) fn entry(&self) -> ServiceEntry {
         ServiceEntry {
@@ -145,18 +128,10 @@ impl FoundService {
     }
 }
 
-/// The sums over all matching services.
-#[derive(Debug, Default, Serialize)]
-pub(crate) struct Totals {
-    pub(crate) services: u64,
-    pub(crate) publishers: u64,
-    pub(crate) subscribers: u64,
-}
-
 /// The result of a search.
 pub(crate) struct ServiceListing<'a> {
     pub(crate) services: Vec<FoundService>,
-    pub(crate) totals: Totals,
+    pub(crate) totals: ServiceTotals,
     /// The number of services in each namespace and group, whichever of them the search selects.
     pub(crate) namespaces: BTreeMap<String, u64>,
     pub(crate) groups: BTreeMap<String, u64>,
@@ -172,7 +147,7 @@ impl<'a> ServiceListing<'a> {
     ) -> Result<Self, QueryError> {
         let mut listing = Self {
             services: Vec::new(),
-            totals: Totals::default(),
+            totals: ServiceTotals::default(),
             namespaces: BTreeMap::new(),
             groups: BTreeMap::new(),
             silent: Vec::new(),

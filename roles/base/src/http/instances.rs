@@ -3,56 +3,15 @@
 use std::collections::BTreeMap;
 
 use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange};
-use rollcall_core::protocol::nacos::instance::InstanceText;
-use rollcall_core::protocol::nacos::placeholder;
 use rollcall_io::http::HttpResponse;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::reply;
+use crate::admin_api::instances::InstanceList;
 
-/// An instance as consumers see it.
-#[derive(Serialize)]
-pub struct InstanceJson<'a> {
-    address: String,
-    cluster: &'a str,
-    enabled: bool,
-    healthy: bool,
-    weight: f64,
-    metadata: &'a rollcall_core::protocol::nacos::MetadataMap,
-    value: &'a str,
-    app: &'a str,
-    zone: &'a str,
-    overridden: bool,
-    pinned: bool,
-    /// Whether its provider has registered it as disabled, whatever the override sets.
-    #[serde(rename = "registeredDisabled", skip_serializing_if = "std::ops::Not::not")]
-    is_registered_disabled: bool,
-    /// The provider name of a placeholder, which only repeats its address.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    placeholder: Option<&'a str>,
-}
-
-impl<'a> From<&'a EffectiveInstance> for InstanceJson<'a> {
-    fn from(effective: &'a EffectiveInstance) -> Self {
-        let instance = &effective.instance;
-        Self {
-            address: effective.address.to_string(),
-            cluster: &instance.cluster,
-            enabled: instance.enabled,
-            healthy: instance.healthy,
-            weight: instance.weight,
-            metadata: &instance.metadata,
-            value: &effective.value,
-            app: &effective.app,
-            zone: &effective.zone,
-            overridden: effective.is_overridden,
-            pinned: effective.is_pinned,
-            is_registered_disabled: InstanceText::parse(&effective.published)
-                .is_some_and(|it| !it.is_enabled()),
-            placeholder: placeholder::name_in(&effective.register_id),
-        }
-    }
-}
+// The old path of an internal type.
+#[doc(hidden)]
+pub use crate::admin_api::instances::InstanceJson;
 
 /// The JSON body of a change. An omitted field keeps its value, so a misspelled one is refused.
 #[derive(Default, PartialEq, Deserialize)]
@@ -67,8 +26,7 @@ struct ChangeJson {
 
 /// The response that lists instances.
 pub fn instances_response(instances: &[EffectiveInstance]) -> HttpResponse {
-    let instances: Vec<_> = instances.iter().map(InstanceJson::from).collect();
-    reply::json(&BTreeMap::from([("instances", instances)]))
+    reply::json(&InstanceList { instances: instances.iter().map(Into::into).collect() })
 }
 
 /// Parses the body of a change. It is JSON whatever its declared type, because `curl -d` declares a

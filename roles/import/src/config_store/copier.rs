@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use rollcall_base::admin_api::config_store::{EntryDescription, EntryWrite};
+use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
 use rollcall_core::meta::namespaces;
 use rollcall_core::migration::ledger::{CopyMark, CopyStep, fingerprint};
 use rollcall_core::migration::mapping;
 use serde_json::{Value, json};
 
 use super::entry::EntryName;
+use super::record::VersionRecord;
 use crate::job::ImportJob;
 use crate::lock::locked;
-use crate::response::admin::{BatchActions, VersionRecord};
 use crate::response::{LenientText, decode};
 use crate::tally::{CopyOutcome, ItemKind};
 use crate::target::query;
@@ -116,11 +118,13 @@ impl VersionName<'_> {
     }
 
     fn find(self, job: &ImportJob<'_>) -> Fallible<Option<VersionRecord>> {
-        let found: Option<VersionRecord> =
+        let found: Option<EntryDescription> =
             job.target.find(&format!("/api/config?{}", self.query()))?;
         // Until a namespace such as `Public` has an entry, the node answers from the default one.
         let is_alias = namespaces::is_alias(&self.entry.namespace);
-        Ok(found.filter(|it| !is_alias || *it.namespace == self.entry.namespace))
+        Ok(found
+            .filter(|it| !is_alias || it.namespace == self.entry.namespace)
+            .map(VersionRecord::from))
     }
 
     /// Replaces the `current` version. The rule in the body selects a gray version.
@@ -132,7 +136,8 @@ impl VersionName<'_> {
     ) -> Fallible<CopyOutcome> {
         body["ifMd5"] = current.md5.0.as_deref().into();
         let path = format!("/api/config/set?{}&via=import-nacos", self.entry_query());
-        let is_changed = job.args.dry_run || job.target.post(&path, &body)?["changed"] != false;
+        let is_changed =
+            job.args.dry_run || decode::<EntryWrite>(&job.target.post(&path, &body)?)?.changed;
         Ok(if is_changed { CopyOutcome::Copied } else { CopyOutcome::Unchanged })
     }
 
@@ -241,14 +246,16 @@ fn write(
     let path =
         format!("/api/configs/import?via=import-nacos&onConflict=skip&dryRun={}", job.args.dry_run);
     let report = job.target.post(&path, &json!({"configs": [record.to_json()]}))?;
+    let report: ImportReport = decode(&report)?;
+    let action = report.actions.first().copied();
     if job.args.dry_run {
-        job.tally.plan_config(&report);
+        job.tally.plan_config(report);
     }
-    match decode::<BatchActions>(&report)?.actions.first().map(|it| &**it) {
-        Some("skip") if current.is_none() => {
+    match action {
+        Some(ImportAction::Skip) if current.is_none() => {
             Err(StatusError::Refused("it was created in Rollcall meanwhile".to_owned()))
         }
-        Some("unchanged") => Ok(CopyOutcome::Unchanged),
+        Some(ImportAction::Unchanged) => Ok(CopyOutcome::Unchanged),
         _ => Ok(CopyOutcome::Copied),
     }
 }

@@ -7,8 +7,8 @@ use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
 use rollcall_core::migration;
 use rollcall_core::migration::ledger::fingerprint;
 
+use super::record::VersionRecord;
 use crate::job::ImportJob;
-use crate::response::admin::VersionRecord;
 use crate::response::nacos::EntryVersion;
 use crate::routes::NacosRoute;
 use crate::{Fallible, StatusError};

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 
 use super::copier::{VersionChange, VersionCopier, VersionName};
 use super::entry::{EntryName, SourceEntry};
+use super::record::VersionRecord;
 use crate::Fallible;
 use crate::job::ImportJob;
-use crate::response::admin::VersionRecord;
 use crate::response::nacos::EntryVersion;
 use crate::tally::{CopyOutcome, ItemKind};
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use rollcall_base::admin_api::instances::{InstanceJson, InstanceOverride, OverrideList};
 use rollcall_base::output::{report, warn};
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use serde_json::{Value, json};
@@ -14,12 +15,11 @@ use super::{OfflineStage, ServiceAddress, change_override, name_of};
 use crate::Fallible;
 use crate::job::ImportJob;
 use crate::placeholders::read_served;
-use crate::response::admin::{OverrideRow, OverrideRows, ServedInstance};
 
 /// Decides once for each copy whose client has arrived. Returns whether another one is still waiting.
 pub(super) fn settle(job: &ImportJob<'_>) -> Fallible<bool> {
-    let listed: OverrideRows = job.target.get("/api/instances/overrides")?;
-    let mut overrides = BTreeMap::<ServiceAddress, Vec<OverrideRow>>::new();
+    let listed: OverrideList = job.target.get("/api/instances/overrides")?;
+    let mut overrides = BTreeMap::<ServiceAddress, Vec<InstanceOverride>>::new();
     for row in listed.overrides {
         if let Ok(address) = row.address.parse::<InstanceAddress>() {
             overrides.entry((row.id(), address)).or_default().push(row);
@@ -32,7 +32,7 @@ pub(super) fn settle(job: &ImportJob<'_>) -> Fallible<bool> {
         let [row] = &rows[..] else {
             continue;
         };
-        let is_copy = row.enabled.0 == Some(false) && row.pinned.0 != Some(true);
+        let is_copy = row.enabled == Some(false) && !row.pinned;
         if !is_copy || OfflineStage::of(job, &name) != Some(OfflineStage::Waiting) {
             continue;
         }
@@ -54,11 +54,11 @@ pub(super) fn settle(job: &ImportJob<'_>) -> Fallible<bool> {
     Ok(is_waiting)
 }
 
-fn stage_in(list: &[ServedInstance], address: &InstanceAddress) -> OfflineStage {
+fn stage_in(list: &[InstanceJson<'_>], address: &InstanceAddress) -> OfflineStage {
     let clients = list.iter().filter(|it| {
-        it.placeholder.0.is_none() && InstanceAddress::of_text(&it.value).as_ref() == Some(address)
+        it.placeholder.is_none() && InstanceAddress::of_text(&it.value).as_ref() == Some(address)
     });
-    match clients.map(ServedInstance::has_disabled_itself).min() {
+    match clients.map(|it| it.registered_disabled).min() {
         None => OfflineStage::Waiting,
         Some(true) => OfflineStage::Released,
         Some(false) => OfflineStage::Held,
@@ -66,14 +66,13 @@ fn stage_in(list: &[ServedInstance], address: &InstanceAddress) -> OfflineStage 
 }
 
 /// Lifts the override and restores its other edits, because `enabled=true` would send the instance traffic.
-fn release(job: &ImportJob<'_>, at: &ServiceAddress, row: &OverrideRow) -> Fallible {
-    let metadata = row.metadata.0.clone().unwrap_or_default();
+fn release(job: &ImportJob<'_>, at: &ServiceAddress, row: &InstanceOverride) -> Fallible {
     let lifted = change_override(job, at, "lift", &Value::Null);
-    if row.weight.0.is_none() && metadata.is_empty() {
+    if row.weight.is_none() && row.metadata.is_empty() {
         return lifted;
     }
     // A lift without a response may have taken effect too.
-    let edits = json!({"weight": row.weight.0, "metadata": metadata});
+    let edits = json!({"weight": row.weight, "metadata": row.metadata});
     if let Err(error) = change_override(job, at, "override", &edits) {
         warn(&format!("{} may have lost its override {edits}: {error}", name_of(at)));
     }
@@ -88,9 +87,18 @@ mod tests {
     #[test]
     fn a_copy_ends_only_if_every_client_at_its_address_has_disabled_itself() {
         let value = "10.0.0.1:80?nacos.enabled=false";
-        let placeholder = json!({"value": value, "placeholder": "p", "registeredDisabled": true});
-        let disabled = json!({"value": value, "registeredDisabled": true});
-        let (enabled, other) = (json!({"value": value}), json!({"value": "10.0.0.2:80"}));
+        let enabled = json!({
+            "address": "10.0.0.1:80", "cluster": "DEFAULT", "enabled": false, "healthy": true, "weight": 1.0, "metadata": {},
+            "value": value, "app": "", "zone": "", "overridden": true, "pinned": false,
+        });
+        let with = |instance: &Value, name: &str, value: Value| {
+            let mut changed = instance.clone();
+            changed[name] = value;
+            changed
+        };
+        let disabled = with(&enabled, "registeredDisabled", true.into());
+        let placeholder = with(&disabled, "placeholder", "p".into());
+        let other = with(&enabled, "value", "10.0.0.2:80".into());
         let address = InstanceAddress::new("10.0.0.1", 80).expect("an address");
         for (list, stage) in [
             (json!([placeholder, other]), OfflineStage::Waiting),
@@ -98,7 +106,7 @@ mod tests {
             (json!([placeholder, enabled]), OfflineStage::Held),
             (json!([disabled, enabled]), OfflineStage::Held),
         ] {
-            assert_eq!(stage_in(&sample::<Vec<ServedInstance>>(list), &address), stage);
+            assert_eq!(stage_in(&sample::<Vec<InstanceJson<'_>>>(list), &address), stage);
         }
     }
 }

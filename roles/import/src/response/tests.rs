@@ -1,8 +1,8 @@
 //! Tests of the forms that a response may have, and of those that it must not have.
 
+use rollcall_base::admin_api::instances::OverrideList;
 use serde_json::json;
 
-use super::admin::{OverrideRows, VersionRecord};
 use super::nacos::{CatalogSettings, EntryRow, NacosServerState, RowPage};
 use super::*;
 
@@ -34,15 +34,8 @@ fn an_unreadable_list_is_not_an_empty_one() {
     for list in [Value::Null, json!({}), json!(""), json!([7]), json!([[]])] {
         for body in [json!({"pageItems": list, "overrides": list}), list] {
             assert!(decode::<RowPage<EntryRow>>(&body).is_err(), "{body}");
-            assert!(decode::<OverrideRows>(&body).is_err(), "{body}");
+            assert!(decode::<OverrideList>(&body).is_err(), "{body}");
         }
     }
     assert!(decode::<RowPage<EntryRow>>(&json!({"pageItems": []})).is_ok());
-}
-
-#[test]
-fn a_record_is_sent_with_its_empty_fields_and_without_its_absent_ones() {
-    let given = json!({"dataId": "a", "content": "", "betaIps": "", "modifiedMs": 7});
-
-    assert_eq!(sample::<VersionRecord>(given.clone()).to_json(), given);
 }

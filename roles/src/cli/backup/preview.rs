@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use rollcall_admin::api::backup::preview::{
-    RestorePreview, SettingAction, SettingChange, SettingKind,
-};
-use rollcall_admin::api::backup::retained::RetainedCredential;
-use rollcall_admin::config_store::import::ImportAction;
 use rollcall_admin::config_store::record::ConfigRecord;
+use rollcall_base::admin_api::backup::{
+    RestorePreview, RetainedCredential, SettingAction, SettingChange, SettingKind,
+};
+use rollcall_base::admin_api::import_report::ImportAction;
 use rollcall_core::auth::ANONYMOUS;
 use rollcall_core::limits;
 use serde_json::{Value, json};

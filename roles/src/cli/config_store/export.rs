@@ -2,8 +2,8 @@
 
 use rollcall_admin::config_store::export::{ExportOmissions, warnings};
 use rollcall_admin::config_store::record::{self, ConfigRecord};
+use rollcall_base::admin_api::config_store::EntryExport;
 use rollcall_base::config_store::archive::{self, ExportFormat};
-use serde::Deserialize;
 
 use super::warn_if_stale;
 use crate::cli::admin_commands::escaped;
@@ -15,16 +15,6 @@ use crate::cli::output::{Output, warn};
 use crate::cli::output_file::{self, Readers};
 use crate::cli::status::StatusError;
 
-#[derive(Deserialize)]
-struct ParsedExport {
-    configs: Vec<ConfigRecord>,
-    unreadable: usize,
-    elsewhere: usize,
-    #[serde(default)]
-    gray: usize,
-    stale: bool,
-}
-
 pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Output, Error> {
     let [namespace, group] =
         [&args.namespace, &args.group].map(|it| it.as_deref().unwrap_or_default());
@@ -34,7 +24,7 @@ pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Out
     output_file::check(&args.file).map_err(unwritable)?;
     let path =
         format!("/api/configs/export?namespace={}&group={}", escaped(namespace), escaped(group));
-    let export: ParsedExport = client.request_json("GET", &path, "")?;
+    let export: EntryExport<ConfigRecord> = client.request_json("GET", &path, "")?;
     let entries: Result<Vec<_>, _> = export.configs.iter().map(|it| it.to_entry(0)).collect();
     let entries = entries.map_err(|why| client.unexpected(&why))?;
     warn_if_stale(export.stale);

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rollcall_admin::config_store::gray::{GrayStatus, REPOLL_WAIT};
+use rollcall_admin::config_store::gray::REPOLL_WAIT;
 use rollcall_admin::config_store::record::{self, ConfigRecord};
 use rollcall_admin::console::figures;
+use rollcall_base::admin_api::config_store::{GrayList, GrayStatus};
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::{BETA, ConfigKey, GrayRule};
 use rollcall_io::clock::Clock;
-use serde::Deserialize;
 
 use super::listeners::warn_of_unanswered;
-use super::{ParsedContent, history, request, set};
+use super::{history, request, set, take_content};
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::{GrayArgs, GrayCommand, GrayStartArgs, SetArgs};
 use crate::cli::client::CommandClient;
@@ -22,23 +22,6 @@ use crate::cli::table::table;
 
 const STATUS: &str = "/api/config/gray";
 const LIST: &str = "/api/configs/gray";
-
-#[derive(Deserialize)]
-struct ParsedList {
-    configs: Vec<ParsedGray>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ParsedGray {
-    namespace: String,
-    group: String,
-    data_id: String,
-    gray: String,
-    beta_ips: Option<String>,
-    gray_tag: Option<String>,
-    modified_ms: u64,
-}
 
 impl GrayCommand {
     pub(super) fn http(&self) -> &[String] {
@@ -65,9 +48,8 @@ impl GrayCommand {
             Self::Get(version) => {
                 let (key, name) = version.select(client)?;
                 let route = format!("/api/config?gray={}", escaped(&name));
-                let parsed: ParsedContent =
-                    client.parse(&request(client, "GET", &route, &key, "")?)?;
-                Ok(Output::document(parsed.content))
+                let body = request(client, "GET", &route, &key, "")?;
+                Ok(Output::document(take_content(client, &mut client.parse(&body)?)?))
             }
             Self::Diff(version) => {
                 let (key, name) = version.select(client)?;
@@ -179,7 +161,7 @@ fn status(client: &CommandClient, key: &ConfigKey, json: bool) -> Result<Output,
 
 fn list(client: &CommandClient, json: bool) -> Result<Output, Error> {
     let body = client.request("GET", LIST, "")?;
-    let ParsedList { configs } = client.parse(&body)?;
+    let GrayList { configs } = client.parse(&body)?;
     if json {
         return Ok(Output::json(&body));
     }
@@ -210,7 +192,7 @@ pub(in crate::cli) fn check_room(
     if names.is_empty() {
         return Ok(());
     }
-    for it in client.request_json::<ParsedList>("GET", LIST, "")?.configs {
+    for it in client.request_json::<GrayList>("GET", LIST, "")?.configs {
         let key = record::key(&it.namespace, &it.group, &it.data_id);
         if let Some(all) = key.ok().and_then(|key| names.get_mut(&key)) {
             all.insert(it.gray);

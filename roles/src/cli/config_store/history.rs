@@ -5,13 +5,15 @@ use std::io::{self, IsTerminal};
 use rollcall_admin::config_store::diff::{Hunk, hunks};
 use rollcall_admin::config_store::gray::NO_SUCH_GRAY;
 use rollcall_admin::config_store::{NO_SUCH_ENTRY, record};
+use rollcall_base::admin_api::config_store::{
+    EntryDescription, EntryRollback, VersionContents, VersionPage, VersionRow,
+};
 use rollcall_base::http::time::utc;
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::ConfigKey;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{read_file, request, version_name, warn_if_stale};
+use super::{read_file, request, take_content, version_name, warn_if_stale};
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::{DiffArgs, RollbackArgs, VersionsArgs};
 use crate::cli::client::CommandClient;
@@ -24,58 +26,16 @@ use crate::cli::table::table;
 /// The number of lines that a diff matches at once. Each takes about 100 bytes.
 const COMPARED_LINES_MAX: usize = 2_000_000;
 
-#[derive(Deserialize)]
-struct ParsedVersions {
-    versions: Vec<Value>,
-    next: Option<u64>,
-    stale: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ParsedSummary {
-    version: u64,
-    namespace: String,
-    group: String,
-    data_id: String,
-    time_ms: u64,
-    action: String,
-    #[serde(default)]
-    gray: String,
-    key: String,
-    address: Option<String>,
-    protocol: String,
-    after: Option<Value>,
-}
-
-#[derive(Deserialize)]
-struct ParsedVersion {
-    version: u64,
-    #[serde(default)]
-    gray: String,
-    before: Option<EntryState>,
-    after: Option<EntryState>,
-    stale: bool,
-}
-
-#[derive(Deserialize)]
 struct EntryState {
     content: String,
-    /// Null for a file.
-    #[serde(flatten)]
-    fields: Value,
+    /// `None` if only the content is compared.
+    attributes: Option<EntryDescription>,
 }
 
-#[derive(Deserialize)]
-struct ParsedRollback {
-    version: u64,
-    before: bool,
-    md5: String,
-    changed: bool,
-    #[serde(default)]
-    warnings: Vec<String>,
-    #[serde(default)]
-    gray: String,
+impl EntryState {
+    fn of(client: &CommandClient, mut entry: EntryDescription) -> Result<Self, StatusError> {
+        Ok(Self { content: take_content(client, &mut entry)?, attributes: Some(entry) })
+    }
 }
 
 /// One side of a comparison.
@@ -113,15 +73,15 @@ pub(super) fn list(client: &CommandClient, args: &VersionsArgs) -> Result<Output
     if versions.is_empty() {
         return Ok(Output::line("No changes found"));
     }
-    let versions: Vec<ParsedSummary> = client.data(Some(versions.into()))?;
-    let rows = versions.into_iter().map(|it| {
+    let versions: Vec<VersionRow> = client.data(Some(versions.into()))?;
+    let rows = versions.into_iter().map(|VersionRow { change: it, after, .. }| {
         let cells = [
             it.version.to_string(),
             utc(it.time_ms),
             it.action,
-            it.after.map(|it| it["bytes"].to_string()).unwrap_or_default(),
+            after.map(|it| it.bytes.to_string()).unwrap_or_default(),
             it.key,
-            it.address.unwrap_or_default(),
+            it.address.map(|it| it.to_string()).unwrap_or_default(),
             it.protocol,
             version_name(&[it.namespace, it.group, it.data_id].join("/"), &it.gray),
         ];
@@ -148,7 +108,7 @@ fn fetch_list(
     while let left @ 1.. = (args.limit as usize).saturating_sub(versions.len()) {
         let mut path = format!("{path}&limit={}", left.min(limits::CONFIG_VERSIONS_PAGE_MAX));
         path.extend(below.map(|id| format!("&below={id}")));
-        let page: ParsedVersions = client.request_json("GET", &path, "")?;
+        let page: VersionPage<Value> = client.request_json("GET", &path, "")?;
         warn_if_stale(page.stale);
         versions.extend(page.versions);
         match page.next {
@@ -173,7 +133,7 @@ pub(super) fn diff(client: &CommandClient, args: &DiffArgs) -> Result<Output, Er
     let [old, new] = match &args.file {
         Some(path) => {
             let content = read_file(path).map_err(Error::input)?;
-            let state = Some(EntryState { content, fields: Value::Null });
+            let state = Some(EntryState { content, attributes: None });
             [side(args.from)?, DiffSide { label: path.display().to_string(), state }]
         }
         None if args.change || args.from.is_none() => fetch_version(client, &key, args.from)?,
@@ -192,8 +152,8 @@ pub(super) fn roll_back(client: &CommandClient, args: &RollbackArgs) -> Result<O
             let why = format!("{} does not exist, and a rollback never deletes", target.label);
             return Err(StatusError::Refused(why).into());
         };
-        let current =
-            fetch_current(client, &key, state.fields["gray"].as_str().unwrap_or_default())?;
+        let gray = state.attributes.as_ref().map_or("", |it| &it.gray);
+        let current = fetch_current(client, &key, gray)?;
         let summary = Output::line("Dry run: nothing was changed");
         return Ok(differences(&current, &target).then(summary));
     }
@@ -207,7 +167,7 @@ pub(super) fn roll_back(client: &CommandClient, args: &RollbackArgs) -> Result<O
             false => error,
         }
     })?;
-    let ParsedRollback { version, before, md5, changed, gray, warnings } =
+    let EntryRollback { version, before, md5, changed, gray, warnings } =
         client.data(client.confirmed(&response)?)?;
     warnings.iter().for_each(|it| warn(it));
     let key = version_name(&key, &gray);
@@ -226,12 +186,15 @@ fn fetch_version(
 ) -> Result<[DiffSide; 2], StatusError> {
     let mut route = "/api/config/version".to_owned();
     route.extend(id.map(|id| format!("?version={id}")));
-    let ParsedVersion { version, gray, before, after, stale } =
+    let VersionContents { change, before, after, stale } =
         client.parse(&request(client, "GET", &route, key, "")?)?;
     warn_if_stale(stale);
-    let key = version_name(key, &gray);
-    Ok([("before ", before), ("", after)]
-        .map(|(side, state)| DiffSide { label: format!("{key} ({side}version {version})"), state }))
+    let (key, version) = (version_name(key, &change.gray), change.version);
+    let side = |side: &str, entry: Option<EntryDescription>| -> Result<DiffSide, StatusError> {
+        let state = entry.map(|it| EntryState::of(client, it)).transpose()?;
+        Ok(DiffSide { label: format!("{key} ({side}version {version})"), state })
+    };
+    Ok([side("before ", before)?, side("", after)?])
 }
 
 /// Compares the ordinary version of an entry with a gray version.
@@ -241,9 +204,10 @@ pub(super) fn diff_gray(
     name: &str,
 ) -> Result<Output, StatusError> {
     let route = format!("/api/config?gray={}", escaped(name));
-    let EntryState { content, .. } = client.parse(&request(client, "GET", &route, key, "")?)?;
+    let body = request(client, "GET", &route, key, "")?;
+    let content = take_content(client, &mut client.parse(&body)?)?;
     // A promotion changes no attribute.
-    let state = Some(EntryState { content, fields: Value::Null });
+    let state = Some(EntryState { content, attributes: None });
     let gray = DiffSide { label: version_name(key, name), state };
     Ok(differences(&fetch_current(client, key, "")?, &gray))
 }
@@ -263,19 +227,30 @@ fn fetch_current(
             warn(&why);
             None
         }
-        body => Some(client.parse(&body?)?),
+        body => Some(EntryState::of(client, client.parse(&body?)?)?),
     };
     Ok(DiffSide { label: format!("{} (current)", version_name(key, gray)), state })
+}
+
+/// The attributes that a diff shows, under their names in the API.
+fn compared(entry: &EntryDescription) -> [(&str, &str); 6] {
+    [
+        ("type", &entry.kind),
+        ("app", &entry.app),
+        ("description", &entry.description),
+        ("tags", &entry.tags),
+        ("encryptedDataKey", &entry.encrypted_data_key),
+        ("betaIps", entry.beta_ips.as_deref().unwrap_or_default()),
+    ]
 }
 
 /// The changed attributes, and then a unified diff. A pipe gets it byte for byte, so `patch` can apply it.
 fn differences(old: &DiffSide, new: &DiffSide) -> Output {
     let mut head = Vec::new();
     if let (Some(old), Some(new)) = (&old.state, &new.state)
-        && !new.fields.is_null()
+        && let (Some(old), Some(new)) = (&old.attributes, &new.attributes)
     {
-        for name in ["type", "app", "description", "tags", "encryptedDataKey", "betaIps"] {
-            let [old, new] = [old, new].map(|it| it.fields[name].as_str().unwrap_or_default());
+        for ((name, old), (_, new)) in compared(old).into_iter().zip(compared(new)) {
             head.extend((old != new).then(|| format!("{name}: {old:?} -> {new:?}")));
         }
     }

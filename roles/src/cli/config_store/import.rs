@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_admin::config_store::import::{ImportAction, ImportReport};
 use rollcall_admin::config_store::record::{self, ConfigRecord};
+use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
 use rollcall_base::config_store::aliases;
 use rollcall_base::config_store::archive::Export;
 use rollcall_base::config_store::bundle::{BundleReader, ImportTarget, group_counts};

@@ -1,9 +1,9 @@
 //! `rollcall config listeners`.
 
+use rollcall_base::admin_api::config_store::ClusterListeners;
 use rollcall_core::meta::config_store::ConfigKey;
-use rollcall_core::model::listeners::{ListenerList, ListenerState};
+use rollcall_core::model::listeners::ListenerState;
 use rollcall_core::model::names::Name;
-use serde::Deserialize;
 
 use super::request;
 use crate::cli::client::CommandClient;
@@ -11,16 +11,9 @@ use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
 use crate::cli::table::table;
 
-#[derive(Deserialize)]
-struct ParsedListeners {
-    #[serde(flatten)]
-    list: ListenerList,
-    unanswered: Vec<Name>,
-}
-
 pub(super) fn list(client: &CommandClient, key: &ConfigKey, json: bool) -> Result<Output, Error> {
     let body = request(client, "GET", "/api/config/listeners", key, "")?;
-    let ParsedListeners { list, unanswered } = client.parse(&body)?;
+    let ClusterListeners { list, unanswered } = client.parse(&body)?;
     warn_of_unanswered(&unanswered);
     if list.count > list.listeners.len() {
         let (shown, count) = (list.listeners.len(), list.count);

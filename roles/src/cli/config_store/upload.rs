@@ -1,8 +1,8 @@
 //! Sends any number of config entries to a node, in requests of a bounded size.
 
 use rollcall_admin::config_store::content::request_json;
-use rollcall_admin::config_store::import::ImportReport;
 use rollcall_admin::config_store::record::ConfigRecord;
+use rollcall_base::admin_api::import_report::ImportReport;
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use serde_json::json;

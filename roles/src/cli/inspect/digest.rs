@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use rollcall_admin::{InstanceState, Registration, RegistrationKind};
+use rollcall_base::admin_api::services::{InstanceState, Registration, RegistrationKind};
 use serde::Deserialize;
 
 use crate::cli::client::CommandClient;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_admin::{Registration, RegistrationKind};
+use rollcall_base::admin_api::history::{Acknowledged, SubscriberList};
+use rollcall_base::admin_api::services::{Registration, RegistrationKind};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::json;
 
 use super::{arguments_of, or_dash};
@@ -24,34 +25,6 @@ struct Row {
     registration: Registration,
     #[serde(flatten)]
     acknowledged: Option<Acknowledged>,
-}
-
-/// The last push that a subscriber has acknowledged.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Acknowledged {
-    acknowledged_version: Option<i64>,
-    acknowledged_at_ms: Option<u64>,
-    acknowledged_at: Option<String>,
-    /// Whether that is the version of the list.
-    is_current: Option<bool>,
-}
-
-/// The response of `/api/subscribers`.
-#[derive(Deserialize)]
-struct SubscriberList {
-    subscribers: Vec<ParsedSubscriber>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ParsedSubscriber {
-    service: String,
-    instance_id: String,
-    group: String,
-    address: String,
-    #[serde(flatten)]
-    acknowledged: Acknowledged,
 }
 
 impl RegistrationRows {
@@ -140,7 +113,7 @@ fn acknowledgements(
     subscribers.sort_by_key(|it| std::cmp::Reverse(it.acknowledged.acknowledged_version));
     let entries = subscribers.into_iter().map(|it| {
         let id = DataInfoId::new(&it.service, &it.instance_id, &it.group);
-        ((id, it.address), it.acknowledged)
+        ((id, it.address.to_string()), it.acknowledged)
     });
     Ok(entries.collect())
 }

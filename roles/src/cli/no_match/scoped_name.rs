@@ -3,17 +3,14 @@
 use rollcall_base::text::near_matches::{Likeness, hint};
 use rollcall_core::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId};
 use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
-use serde::Deserialize;
 
 /// A name with its namespace and group. In a search, an empty part matches everything.
-#[derive(Debug, Deserialize)]
+#[derive(Debug)]
 pub(in crate::cli) struct ScopedName {
-    #[serde(rename = "dataId")]
     pub(super) name: String,
     namespace: String,
     group: String,
     /// Set for the instance id `public`, which is not the namespace of that name.
-    #[serde(skip)]
     is_instance_id: bool,
 }
 

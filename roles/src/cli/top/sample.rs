@@ -1,7 +1,8 @@
 //! Fetches one sample for `rollcall top`: the cluster status, a node's load and the busiest
 //! services.
 
-use rollcall_admin::{BusiestServices, NodeLoad};
+use rollcall_base::admin_api::cluster::NodeLoad;
+use rollcall_base::admin_api::services::BusiestServices;
 use serde_json::json;
 
 use crate::cli::admin_commands::escaped;

@@ -2,13 +2,14 @@
 //! drawn.
 
 use rollcall_admin::console::{STAGES, figures};
-use rollcall_admin::{BusyService, NodeLoad};
+use rollcall_base::admin_api::cluster::{NodeLoad, NodeStatus};
+use rollcall_base::admin_api::services::BusyService;
 use rollcall_base::http::params::data_info_id;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::contains_ignoring_case;
 use rollcall_core::stats::Stats;
 
-use crate::cli::status::{ClusterStatus, NodeStatus, StatusError};
+use crate::cli::status::{ClusterStatus, StatusError};
 
 use super::sample::TopSample;
 
@@ -241,14 +242,14 @@ fn node(status: &ClusterStatus, node: &NodeStatus, selected: Option<&str>) -> No
     let held = node.slots.as_ref();
     let counts = node.counts.as_ref();
     let count = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), figures::count);
-    let state = match (node.state(), held) {
+    let state = match (node.state.as_str(), held) {
         (state, _) if state != "up" => state,
         (_, Some(held)) if held.leaving && held.total() > 0 => "draining",
         (_, Some(held)) if held.leaving => "drained",
         _ => status.raft_role(node),
     };
     let state = match status.raft_role(node) {
-        "leader" if node.state() != "up" => format!("leader, {state}"),
+        "leader" if node.state != "up" => format!("leader, {state}"),
         _ => state.to_owned(),
     };
     NodeRow {
@@ -262,7 +263,7 @@ fn node(status: &ClusterStatus, node: &NodeStatus, selected: Option<&str>) -> No
             count(counts.map(|counts| counts.subscribers)),
         ],
         is_selected: Some(&*node.id) == selected,
-        is_unhealthy: node.state() != "up",
+        is_unhealthy: node.state != "up",
     }
 }
 
@@ -318,20 +319,21 @@ fn keys(options: &TopOptions, has_others: bool) -> String {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use rollcall_admin::BusiestServices;
+    use rollcall_base::admin_api::services::BusiestServices;
     use serde_json::json;
 
     use super::*;
+    use crate::cli::status::tests::status_with;
 
     /// A sample from a two-node cluster after `seconds` of uptime, in which only the second core
     /// has counted anything.
     pub(in crate::cli::top) fn facts(seconds: u64, counted: u64) -> TopSample {
         let counts = json!({"clients": 3, "publishers": 2, "subscribers": 1});
-        let status = json!({"cluster": "prod", "node": "01", "inStep": true, "troubles": [], "leader": "02",
-            "raft": {"term": 1, "voters": ["01", "02"]}, "nodes": [
-            {"id": "01", "name": "n1", "address": "a:1", "roles": "session,data,meta", "version": "1", "counts": counts,
-                "slots": {"owned": 8192, "copied": 8192}},
-            {"id": "02", "name": "n2", "address": "b:1", "roles": "meta", "version": "1", "leads": true, "counts": null}]});
+        let status = json!({"node": "01", "healthy": false, "faults": ["node n2 (b:1) is not responding"], "leader": "02",
+            "raft": {"term": 1, "written": 1, "applied": 1, "voters": ["01", "02"], "addresses": {}}, "nodes": [
+            {"id": "01", "name": "n1", "state": "up", "address": "a:1", "roles": "session,data,meta", "version": "1", "counts": counts,
+                "slots": {"owned": 8192, "copied": 8192, "leaving": false}},
+            {"id": "02", "name": "n2", "state": "unresponsive", "address": "b:1", "roles": "meta", "version": "1", "leads": true, "counts": null}]});
         let mut busy = Stats {
             cpu_ms: counted * 5,
             requests_publish: counted,
@@ -349,7 +351,7 @@ pub(super) mod tests {
             subscribers: 7,
         };
         TopSample {
-            status: serde_json::from_value(status).expect("a valid status"),
+            status: status_with(status),
             node: None,
             load: NodeLoad {
                 up_ms: seconds * 1_000,

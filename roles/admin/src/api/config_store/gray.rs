@@ -1,13 +1,15 @@
 //! The admin API for gray releases. `POST /api/config/set` starts one.
 
+use rollcall_base::admin_api::change::ChangeResponse;
+use rollcall_base::admin_api::config_store::{EntryDescription, GrayList, WidenedBeta};
+use rollcall_base::admin_api::envelope::Envelope;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
-use serde_json::json;
 
-use super::{EntryJson, check_key_parameters, check_parameters, editor, success};
+use super::{check_key_parameters, check_parameters, editor, success};
 use crate::api::{ApiCall, chunked};
 use crate::config_store;
-use crate::config_store::gray::{GrayStatus, Replaces, required_name_in};
+use crate::config_store::gray::{Replaces, required_name_in, status_of};
 use crate::node::AdminNode;
 
 /// `GET /api/configs/gray`: the gray versions of all entries, without their content.
@@ -16,9 +18,11 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
     let (store, rights) = (node.meta().configs().clone(), call.configs.clone());
     chunked::respond(async move |out| {
         let listed = store.iter_gray().filter(|it| rights.may_list(it.key()));
-        let rows = listed.map(|it| EntryJson::without_content(it, rights.may_read(it.key())));
-        out.values("{\"configs\":[", rows).await;
-        out.raw("]}").await;
+        let rows =
+            listed.map(|it| EntryDescription::without_content(it, rights.may_read(it.key())));
+        let envelope = Envelope::of(&GrayList::default());
+        out.values(&envelope.head, rows).await;
+        out.raw(&envelope.tail).await;
     })
     .await
 }
@@ -33,7 +37,7 @@ pub(crate) async fn status(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     if config_store::read(node, |it| it.versions(&key).next().cloned())?.is_none() {
         config_store::find(node, &key)?;
     }
-    Ok(reply::json(&GrayStatus::of(node, &key).await))
+    Ok(reply::json(&status_of(node, &key).await))
 }
 
 /// `POST /api/config/gray/widen?namespace=&group=&dataId=&betaIps=`.
@@ -42,7 +46,7 @@ pub(crate) async fn widen(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRe
     let key = config_store::key_in(node, &call.params)?;
     let addresses = call.params.raw("betaIps").ok_or_else(|| ApiError::missing("betaIps"))?;
     let is_changed = editor(node, call)?.widen_beta(&key, addresses).await?;
-    Ok(success(json!({ "changed": is_changed })))
+    Ok(success(WidenedBeta { changed: is_changed }))
 }
 
 /// `POST /api/config/gray/promote?namespace=&group=&dataId=&gray=&ifMd5=&replacesMd5=&force=`.
@@ -55,10 +59,7 @@ pub(crate) async fn promote(
     let replaces = Replaces::from_params(&call.params)?;
     let md5 = call.params.raw("ifMd5");
     let warnings = editor(node, call)?.promote_gray(&key, &name, md5, replaces).await?;
-    Ok(match warnings.is_empty() {
-        true => reply::success(),
-        false => reply::json(&json!({ "success": true, "message": null, "warnings": warnings })),
-    })
+    Ok(reply::json(&<ChangeResponse>::confirmed(None, warnings)))
 }
 
 /// `POST /api/config/gray/stop?namespace=&group=&dataId=&gray=&ifMd5=&via=`.

@@ -1,10 +1,13 @@
 //! The admin API for the versions of config entries.
 
+use rollcall_base::admin_api::config_store::{
+    ContentSummary, EntryChange, EntryRollback, VersionPage, VersionRow,
+};
+use rollcall_base::admin_api::envelope::Envelope;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::VersionSummary;
+use rollcall_core::meta::config_store::{EntrySummary, VersionSummary};
 use rollcall_io::http::HttpResponse;
-use serde_json::{Value, json};
 
 use super::{check_key_parameters, check_no_body, editor, limit_in, success, write_entry};
 use crate::api::{ApiCall, chunked};
@@ -25,16 +28,17 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
     let is_stale = search.below.is_none() && settings::may_be_stale(node).await;
     let found = search.run(node, &call.configs, limit).await?;
     chunked::respond(async move |out| {
-        let rows = found.versions.iter().map(|version| {
-            let mut row = describe(version);
-            for (name, side) in [("before", &version.before), ("after", &version.after)] {
-                row[name] =
-                    side.as_ref().map(|it| json!({ "md5": it.md5, "bytes": it.bytes })).into();
-            }
-            row
+        let summary =
+            |side: &EntrySummary| ContentSummary { md5: side.md5.clone(), bytes: side.bytes };
+        let rows = found.versions.iter().map(|version| VersionRow {
+            change: describe(version),
+            before: version.before.as_ref().map(summary),
+            after: version.after.as_ref().map(summary),
         });
-        out.values("{\"versions\":[", rows).await;
-        out.raw(&format!("],\"next\":{},\"stale\":{is_stale}}}", json!(found.next))).await;
+        let page = VersionPage::<()> { versions: Vec::new(), next: found.next, stale: is_stale };
+        let envelope = Envelope::of(&page);
+        out.values(&envelope.head, rows).await;
+        out.raw(&envelope.tail).await;
     })
     .await
 }
@@ -75,18 +79,29 @@ pub(crate) async fn roll_back(
     let rollback = Rollback::from_params(node, &call.params).await?;
     let (target, is_changed) = rollback.perform(&editor(node, call)?).await?;
     let warnings = super::warnings_of(node, call, std::slice::from_ref(&target.entry)).await;
-    let data = json!({
-        "version": target.id, "before": target.is_before, "md5": target.entry.md5(), "changed": is_changed,
-        "gray": target.entry.gray_name(), "warnings": warnings,
-    });
+    let data = EntryRollback {
+        version: target.id,
+        before: target.is_before,
+        md5: target.entry.md5().to_owned(),
+        changed: is_changed,
+        gray: target.entry.gray_name().to_owned(),
+        warnings,
+    };
     Ok(with_detail(success(data), format!("to {target}")))
 }
 
-fn describe(version: &VersionSummary) -> Value {
+fn describe(version: &VersionSummary) -> EntryChange {
     let VersionSummary { key, author, .. } = version;
-    json!({
-        "version": version.id, "namespace": key.namespace(), "group": key.group(), "dataId": key.data_id(),
-        "timeMs": version.at_ms, "action": versions::action(version), "gray": version.gray_name,
-        "key": author.name, "address": author.address, "protocol": author.protocol,
-    })
+    EntryChange {
+        version: version.id,
+        namespace: key.namespace().to_owned(),
+        group: key.group().to_owned(),
+        data_id: key.data_id().to_owned(),
+        time_ms: version.at_ms,
+        action: versions::action(version).to_owned(),
+        gray: version.gray_name.to_string(),
+        key: author.name.to_string(),
+        address: author.address,
+        protocol: author.protocol.to_string(),
+    }
 }

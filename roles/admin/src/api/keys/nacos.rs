@@ -1,5 +1,6 @@
 //! Takes over the users of Nacos, and for a while its tokens.
 
+use rollcall_base::admin_api::access::{AcceptedTokens, ImportedKey, TokenAcceptance};
 use rollcall_base::http::params;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::http::time::utc;
@@ -86,10 +87,11 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
         return Ok(with_detail(reply::refused(&why), format!("name={name:?}")));
     }
     let commands = Vec::from_iter((is_change && !is_dry_run).then(|| put(node, name, &key)));
-    let mut data = json!({"accessKey": name, "outcome": outcome});
-    if is_shared {
-        data["firstUser"] = true.into();
-    }
+    let data = json!(ImportedKey {
+        access_key: name.to_owned(),
+        outcome: outcome.to_owned(),
+        first_user: is_shared.then_some(true),
+    });
     let response = openness::apply(node, &call.access, commands, Some(data)).await?;
     Ok(with_detail(response, format!("name={name:?} outcome={outcome}")))
 }
@@ -107,7 +109,11 @@ async fn leave_to_first_user(
         || existing.is_some_and(|it| first_user::is_unshared(&node.meta(), name, &it));
     let outcome = if own.is_some() { "unshared" } else { "kept" };
     let commands = Vec::from_iter(own.filter(|_| !is_dry_run).map(|it| put(node, name, &it)));
-    let data = json!({"accessKey": name, "outcome": outcome, "firstUser": is_first_user});
+    let data = json!(ImportedKey {
+        access_key: name.to_owned(),
+        outcome: outcome.to_owned(),
+        first_user: Some(is_first_user),
+    });
     let response = openness::apply(node, &call.access, commands, Some(data)).await?;
     Ok(with_detail(response, format!("name={name:?} outcome={outcome}")))
 }
@@ -116,7 +122,7 @@ async fn leave_to_first_user(
 pub(crate) async fn show_tokens(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let until_ms = NacosTokens::find(&node.meta()).map(|it| it.until_ms);
     let is_accepted = until_ms.is_some_and(|it| node.wall_ms() < it);
-    reply::json(&json!({"accepted": is_accepted, "untilMs": until_ms}))
+    reply::json(&TokenAcceptance { accepted: is_accepted, until_ms })
 }
 
 /// `POST /api/access/nacos-tokens/accept?untilMs=&forMs=` with `secretKey` in the body.
@@ -144,7 +150,7 @@ pub(crate) async fn accept_tokens(
         "access is widened: until {}, anyone who has the signing key of Nacos can act as any imported user",
         utc(until_ms)
     );
-    let data = json!({"untilMs": until_ms});
+    let data = json!(AcceptedTokens { until_ms });
     openness::apply_with_effects(
         node,
         &call.access,

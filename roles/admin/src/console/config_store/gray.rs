@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use maud::{Markup, html};
+use rollcall_base::admin_api::config_store::GrayStatus;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::Permission;
 use rollcall_core::limits;
@@ -16,7 +17,7 @@ use super::{PROTOCOL, content, entry_heading, entry_link, fact_list, permission_
 use crate::api::ApiCall;
 use crate::config_store;
 use crate::config_store::gray::{
-    GrayStatus, REPOLL_WAIT, Replaces, expression, outdated_warning, required_name_in,
+    REPOLL_WAIT, Replaces, expression, outdated_warning, required_name_in, status_of,
 };
 use crate::console::namespaces::Namespace;
 use crate::console::{PageContext, figures, link, parts, paths, redirect};
@@ -25,7 +26,7 @@ use crate::node::AdminNode;
 /// The section on the page of an entry, if it has gray versions.
 pub(super) async fn section(context: &PageContext<'_>, key: &ConfigKey) -> Option<Markup> {
     context.node.meta().configs().gray_versions(key).next()?;
-    let status = GrayStatus::of(context.node, key).await;
+    let status = status_of(context.node, key).await;
     Some(html! {
         h2 { "Gray releases" }
         (notices(&status, |_| true))
@@ -108,7 +109,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
     if context.value("done").is_some() {
         rt::sleep(REPOLL_WAIT).await;
     }
-    let status = GrayStatus::of(context.node, key).await;
+    let status = status_of(context.node, key).await;
     let listeners = status.versions.iter().find(|it| it.name == name).map_or(0, |it| it.listeners);
     let total =
         status.versions.iter().map(|it| it.listeners).sum::<usize>() + status.ordinary_listeners;

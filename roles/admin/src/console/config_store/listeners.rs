@@ -1,6 +1,7 @@
 //! The page that lists the listeners of an entry on all nodes.
 
 use maud::{Markup, html};
+use rollcall_base::admin_api::config_store::ClusterListeners;
 use rollcall_base::http::params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::meta::config_store::ConfigKey;
@@ -9,7 +10,7 @@ use rollcall_core::model::listeners::ListenerState;
 use super::{entry_heading, gray};
 use crate::config_store;
 use crate::console::{PageContext, figures, link, parts};
-use crate::survey::listeners::{ClusterListeners, ListenerPosition, cluster_page};
+use crate::survey::listeners::{ListenerPosition, cluster_page};
 
 const REFRESH_SECONDS: u32 = 2;
 /// The values of the parameter `state`.

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_base::admin_api::config_store::GrayList;
+
 use crate::Fallible;
 use crate::config_store::entry::EntryName;
+use crate::config_store::record::VersionRecord;
 use crate::job::ImportJob;
-use crate::response::admin::{VersionRecord, VersionRecordPage};
 
 /// The rows of the admin API by entry.
 pub(crate) struct HeldGrays {
@@ -14,11 +16,11 @@ pub(crate) struct HeldGrays {
 
 impl HeldGrays {
     pub(crate) fn read(job: &ImportJob<'_>) -> Fallible<Self> {
-        let list: VersionRecordPage = job.target.get("/api/configs/gray")?;
+        let list: GrayList = job.target.get("/api/configs/gray")?;
         let mut rows = BTreeMap::<_, Vec<_>>::new();
         for row in list.configs {
             let name = EntryName::new(&row.namespace, &row.group, &row.data_id);
-            rows.entry(name).or_default().push(row);
+            rows.entry(name).or_default().push(row.into());
         }
         Ok(Self { rows })
     }
