@@ -23,6 +23,8 @@ pub mod migration;
 // The event loop of a data core, without its I/O.
 pub mod worker;
 
+pub mod older_peers;
+
 // The clients that do not speak Bolt.
 pub mod virtual_connections;
 
@@ -41,8 +43,6 @@ pub mod gateway;
 
 // When a silent provider leaves its list.
 mod expiry;
-
-pub mod older_peers;
 
 pub mod limits;
 

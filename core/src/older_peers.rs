@@ -4,5 +4,7 @@
 //! its way to and from a link, so all other code sees only typed messages. The module ends with the
 //! support of those releases.
 
+pub mod leases;
+
 /// The first link protocol in which every message has a type.
 pub const TYPED_PROTOCOL: u8 = 12;

@@ -12,6 +12,7 @@ const ORDER: [(&str, &[&str]); 6] = [
         &[
             "migration",
             "worker",
+            "older_peers",
             "virtual_connections",
             "engine",
             "session",

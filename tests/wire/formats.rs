@@ -36,6 +36,7 @@ use rollcall_core::meta::membership::{
 use rollcall_core::meta::planner::NodeCondition;
 use rollcall_core::meta::{MetaCommand, RegistrationSide, Switch};
 use rollcall_core::model::names::{ClientClass, NodeId, RegisterId};
+use rollcall_core::older_peers::leases::{OldContent, OldMessage, OldOutcome};
 use rollcall_core::query::names::{NamePage, NameQuery, ServiceContent};
 use rollcall_core::query::totals::{RegistryTotals, TotalsQuery};
 use serde::de::DeserializeOwned;
@@ -118,14 +119,15 @@ fn links_up_to(variant_counts: &[(&str, u32)]) -> Json {
     }
 }
 
-/// The layouts of the messages about leases.
-fn leases() -> Json {
+/// The layouts of the messages about leases, from the types that differ between protocols.
+fn leases<Message: DeserializeOwned, Content: DeserializeOwned, Outcome: DeserializeOwned>() -> Json
+{
     let layouts = Layouts::new().with::<IpAddr>().with::<SocketAddr>();
     let layouts = layouts.with::<Protocol>().with::<RefusalKind>();
     let layouts = layouts.with::<LeaseSubject>().with::<LeaseAction>();
-    let layouts = layouts.with::<LeaseReply>().with::<OfferOutcome>();
-    let layouts = layouts.with::<LeaseContent>();
-    layouts.with::<LeaseMessage>().listed()
+    let layouts = layouts.with::<LeaseReply>().with::<Outcome>();
+    let layouts = layouts.with::<Content>();
+    layouts.with::<Message>().listed()
 }
 
 /// The layouts of the commands in the Raft log, without those about config entries.
@@ -241,7 +243,7 @@ fn added_in(protocol: u8) -> Json {
             let health = Layouts::new().with::<HealthReport>().with::<HealthSummary>();
             json!({ "links": health.with::<LinkNotice>().listed() })
         }
-        3 => json!({ "links": leases() }),
+        3 => json!({ "links": leases::<OldMessage, OldContent, OldOutcome>() }),
         4 => json!({ "commands": config_commands(), "snapshot": snapshot(Some(config_write())) }),
         5 => {
             let mut links = links_up_to(&[("Content", 15)]);
@@ -286,7 +288,7 @@ fn added_in(protocol: u8) -> Json {
         11 => {
             json!({ "links": Layouts::new().with::<NodeMemory>().with::<FailoverRoom>().listed() })
         }
-        12 => json!({}),
+        12 => json!({ "leases": leases::<LeaseMessage, LeaseContent, OfferOutcome>() }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }
@@ -340,7 +342,7 @@ fn formats_of_a_protocol_never_change() {
         let recorded = recorded.unwrap_or_else(|error| panic!("{}: {error}", file.display()));
         let recorded: Json = serde_json::from_str(&recorded).unwrap();
 
-        for part in ["links", "commands", "snapshot"] {
+        for part in ["links", "leases", "commands", "snapshot"] {
             assert_eq!(
                 ours[part],
                 recorded[part],

@@ -17,6 +17,13 @@ pub enum PeerArrival {
     LinkedFrom(NodeCore),
     /// A message arrived.
     Message(NodeId, Box<PeerMessage>),
-    /// An encoded message about a lease arrived.
-    Lease(NodeId, Vec<u8>),
+    /// A message about a lease arrived.
+    Lease {
+        /// The node that sent it.
+        sender: NodeId,
+        /// The protocol of its link, which decides the encoding.
+        protocol: u8,
+        /// The encoded message.
+        bytes: Vec<u8>,
+    },
 }

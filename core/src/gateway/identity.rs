@@ -88,8 +88,7 @@ pub struct Caller {
     /// `None` if it presented no valid credential.
     pub principal: Option<Principal>,
     /// A key that the caller holds if it exists, now or later. Its permissions keep the caller's
-    /// registrations, but it owns none of them. A lease message carries it separately.
-    #[serde(skip)]
+    /// registrations, but it owns none of them.
     pub login: Option<Arc<Principal>>,
     /// Whether it may act on the registrations of others.
     pub is_operator: bool,

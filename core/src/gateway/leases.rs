@@ -50,7 +50,6 @@ use super::Caller;
 use super::homes::Homes;
 use calls::Calls;
 use deregistrations::Deregistrations;
-use message::LeaseWrite;
 use peers::LeasePeers;
 use table::LeaseTable;
 
@@ -58,6 +57,9 @@ pub use event::{LeaseEffect, LeaseEvent, PublishError};
 pub use key::{LeaseClient, LeaseKey};
 pub use message::{LeaseContent, LeaseMessage, OfferOutcome};
 pub use request::{LeaseAction, LeaseReply, LeaseRequest};
+
+pub(crate) use message::{CallId, LeaseOffer, LeaseWrite};
+pub(crate) use request::LeaseTerms;
 
 /// How far this machine's clock is ahead of the monotonic one. That one starts with the process,
 /// and a lease that another node offers may have been renewed before then.

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::vec;
 
 use crate::gateway::homes::{HomeCandidate, Homes};
-use crate::gateway::leases::{LeaseEvent, LeaseMessage};
+use crate::gateway::leases::LeaseEvent;
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{CoreId, Incarnation, NodeId};
+use crate::older_peers;
 
 use super::follower_batches::FollowerBatches;
 use super::{
@@ -158,12 +159,14 @@ impl PeerDriver {
                 host.engine_mut().on_linked(node);
                 gateway::on_lease_event(host, LeaseEvent::Linked(node));
             }
-            PeerArrival::Lease(node, bytes) => match LeaseMessage::decode(&bytes) {
-                Some(message) => {
-                    gateway::on_lease_event(host, LeaseEvent::Message(Box::new(message)))
+            PeerArrival::Lease { sender, protocol, bytes } => {
+                match older_peers::leases::decode(&bytes, protocol, host.engine().now().wall_ms) {
+                    Some(message) => {
+                        gateway::on_lease_event(host, LeaseEvent::Message(Box::new(message)))
+                    }
+                    None => host.perform(WorkerEffect::MalformedLease(sender)),
                 }
-                None => host.perform(WorkerEffect::MalformedLease(node)),
-            },
+            }
             PeerArrival::LinkedFrom(sender) => {
                 for core in (0..self.cores).map(CoreId) {
                     host.send_to_core(core, SiblingMessage::LinkedFrom(sender));

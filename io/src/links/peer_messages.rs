@@ -218,9 +218,12 @@ impl PeerMessenger {
         outboxes.values().map(|it| it.messages.memory_bytes()).sum()
     }
 
-    /// Queues an encoded lease message. Returns false if no link is up, or its queue is full.
-    pub fn send_lease(&self, node: NodeId, message: &[u8]) -> bool {
-        self.links.notify(node, LEASE_TOPIC, message).is_ok()
+    /// Queues a lease message, which `encode` writes for the link's protocol. Returns false if no link is up, or its queue is full.
+    pub fn send_lease(&self, node: NodeId, encode: impl FnOnce(u8) -> Vec<u8>) -> bool {
+        let Some(protocol) = self.links.protocol(node) else {
+            return false;
+        };
+        self.links.notify(node, LEASE_TOPIC, &encode(protocol)).is_ok()
     }
 
     /// Whether nothing has arrived.
@@ -280,7 +283,8 @@ impl LinkService for PeerQueues {
         }
         let inbox = &mut *self.inbox.borrow_mut();
         inbox.bytes += body.len();
-        inbox.arrivals.push(PeerArrival::Lease(from.hello.identity.node, body));
+        let (sender, protocol) = (from.hello.identity.node, from.protocol);
+        inbox.arrivals.push(PeerArrival::Lease { sender, protocol, bytes: body });
     }
 
     fn write_stream(

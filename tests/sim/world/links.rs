@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{Backoff, PeerSilence};
+use rollcall_core::cluster::link::{Backoff, PeerSilence, ProtocolRange};
 use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
 use rollcall_core::cluster::send_queue::SendQueue;
 use rollcall_core::cluster::slots::{Slot, SlotTable};
@@ -376,7 +376,11 @@ impl SimWorld {
             return self.hand_to_core(
                 node,
                 core,
-                PeerArrival::Lease(item.sender, message.encode()),
+                PeerArrival::Lease {
+                    sender: item.sender,
+                    protocol: ProtocolRange::SUPPORTED.highest,
+                    bytes: message.encode(),
+                },
             );
         }
         if let Some(mut message) = item.message {

@@ -7,7 +7,7 @@ use crate::model::names::NodeId;
 
 use super::calls::{Call, ForwardedWrite, too_many_requests};
 use super::event::LeaseEffect;
-use super::message::{LeaseContent, LeaseWrite, OfferOutcome};
+use super::message::{LeaseContent, LeaseWrite};
 use super::request::{LeaseAction, LeaseReply};
 use super::{Effects, Leases};
 
@@ -61,9 +61,7 @@ impl Leases {
                 }
                 out.push(LeaseEffect::Reply(call.ticket, Ok(reply)));
             }
-            LeaseContent::Offered(OfferOutcome::Ended(stamp))
-                if stamp > call.write.stamp && !call.is_old(now) =>
-            {
+            LeaseContent::Outranked(stamp) if stamp > call.write.stamp && !call.is_old(now) => {
                 let write = call.write;
                 self.on_request(now, call.ticket, LeaseWrite { stamp, ..write }, out);
             }

@@ -25,6 +25,8 @@
 //! | `Used` | The node has sent its clients away since the last renewal | `UsedAndSentAway` | `on_sent_away` |
 //! | `Healthy` | A published Nacos instance has no heartbeat in time | `Overdue` | `on_deadline` |
 //!
+//! Its [`Origin`] is `Request` from `renew` until `on_handed_over`, and decides only the cause of a removal.
+//!
 //! The lease ends when:
 //! - its client deregisters, here or at the partner, or registers the address in another cluster;
 //! - its TTL passes, or it would turn `Overdue` although its client renews at another node (`on_deadline`);
@@ -270,6 +272,9 @@ impl Lease {
         self.stamp = stamp.max(self.stamp.saturating_add(1));
         (self.renewed_at, self.origin) = (now, Origin::Request);
         (self.health, self.extension) = (Health::Healthy, Extension::Unused);
+        if self.freshness == Freshness::Inherited {
+            self.freshness = Freshness::Current;
+        }
     }
 
     /// Counts a renewal that publishes nothing. Returns true if a check is due.
@@ -478,7 +483,7 @@ impl Lease {
         let renewed_at = now - offer.silence;
         if renewed_at > self.renewed_at {
             self.renewed_at = renewed_at;
-            if !offer.is_deadline_final() {
+            if !offer.is_deadline_final {
                 self.extension = Extension::Unused;
             } else if self.extension == Extension::Unused {
                 self.extension = Extension::Used;

@@ -1,5 +1,6 @@
 //! The messages about leases between cores, within a node and over data links.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bincode::Options;
@@ -7,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::gateway::homes::LeaseSubject;
 use crate::gateway::{Caller, Refusal};
+use crate::limits;
 use crate::model::names::NodeCore;
 
 use super::key::LeaseKey;
@@ -15,18 +17,21 @@ use super::request::{LeaseAction, LeaseReply, LeaseRequest, LeaseTerms};
 /// Enough for most heartbeats.
 const USUAL_MESSAGE_BYTES: usize = 256;
 
+/// An outdated text wins only if its stamp is later by more than any two clocks differ.
+pub(super) const OUTDATED_PENALTY_MS: u64 = limits::LINK_CLOCK_SKEW_MAX.as_millis() as u64;
+
 /// A request or its response. Either may be lost.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LeaseMessage {
-    pub(super) call: CallId,
-    pub(super) content: LeaseContent,
+    pub(crate) call: CallId,
+    pub(crate) content: LeaseContent,
 }
 
 /// Identifies a request, and the core that awaits its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct CallId {
-    pub(super) from: NodeCore,
-    pub(super) number: u64,
+pub(crate) struct CallId {
+    pub(crate) from: NodeCore,
+    pub(crate) number: u64,
 }
 
 /// The payload of a lease message.
@@ -40,46 +45,48 @@ pub enum LeaseContent {
     Refused(Refusal),
     /// A lease for its home, or for the node that keeps its copy.
     Offer(LeaseOffer),
-    /// The response to an `Offer`, or to a `Write` that is older than a deregistration or a change.
+    /// The response to an `Offer` that is not outranked.
     Offered(OfferOutcome),
+    /// The response to a `Write` or an `Offer` that is older than what the recipient knows: a deregistration or, for a `Write`,
+    /// also the registration of another text. A sender whose client still waits continues with this later stamp.
+    Outranked(u64),
 }
 
 /// A request that the node which received it has authorized.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LeaseWrite {
-    pub(super) caller: Caller,
-    pub(super) request: LeaseRequest,
+    pub(crate) caller: Caller,
+    pub(crate) request: LeaseRequest,
     /// When the request was received, in Unix milliseconds.
-    pub(super) stamp: u64,
+    pub(crate) stamp: u64,
     /// The request is a deregistration that was sent before. It spares a lease with a later stamp.
-    pub(super) is_resent: bool,
+    pub(crate) is_resent: bool,
     /// The request is a deregistration, and the sender takes the recipient for the home.
-    pub(super) is_for_home: bool,
+    pub(crate) is_for_home: bool,
 }
 
 /// The state of a lease.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LeaseOffer {
-    pub(super) key: LeaseKey,
-    pub(super) holder: Caller,
-    pub(super) terms: LeaseTerms,
+    pub(crate) key: LeaseKey,
+    pub(crate) holder: Caller,
+    pub(crate) terms: LeaseTerms,
     /// Orders the states of one lease. Each request raises it.
-    pub(super) stamp: u64,
-    /// The time since the last renewal. Its part below a millisecond says whether the deadline is final.
-    pub(super) silence: Duration,
+    pub(crate) stamp: u64,
+    /// The time since the last renewal.
+    pub(crate) silence: Duration,
+    /// The recipient must not restart the timers before the next renewal.
+    pub(crate) is_deadline_final: bool,
+    /// The text comes from a node that was cut off while the cluster went on, so the client may have changed it elsewhere.
+    pub(crate) is_outdated: bool,
+    /// Another text that the client may have registered. The home asks the client to settle that.
+    pub(crate) rival_text: Option<Arc<str>>,
 }
 
 impl LeaseOffer {
-    const NANOS_PER_MILLI: u32 = 1_000_000;
-
-    /// Forbids the recipient to restart the timers before the next renewal.
-    pub(super) fn mark_deadline_final(&mut self) {
-        let nanos = self.silence.subsec_millis() * Self::NANOS_PER_MILLI + 1;
-        self.silence = Duration::new(self.silence.as_secs(), nanos);
-    }
-
-    pub(super) fn is_deadline_final(&self) -> bool {
-        self.silence.subsec_nanos() % Self::NANOS_PER_MILLI == 1
+    /// The stamp with which its text competes with that of the recipient.
+    pub(crate) fn text_stamp(&self) -> u64 {
+        if self.is_outdated { self.stamp.saturating_sub(OUTDATED_PENALTY_MS) } else { self.stamp }
     }
 }
 
@@ -90,44 +97,23 @@ pub enum OfferOutcome {
     Published,
     /// It has the offered state or a later one.
     Stored,
-    /// The client deregistered at this stamp. For a `Write`, it may also have registered another text.
-    Ended(u64),
     /// It has no room, or is stopping.
     Declined,
 }
 
 impl LeaseMessage {
-    /// Encodes the message, followed by the caller's [login](Caller::login) if it has one.
+    /// Encodes the message in the current link protocol.
     pub fn encode(&self) -> Vec<u8> {
-        let login = match &self.content {
-            LeaseContent::Write(LeaseWrite { caller, .. })
-            | LeaseContent::Offer(LeaseOffer { holder: caller, .. }) => caller.login.as_ref(),
-            _ => None,
-        };
-        let options = bincode::DefaultOptions::new();
         // `serialize` would walk the message twice, first for its size.
         let mut bytes = Vec::with_capacity(USUAL_MESSAGE_BYTES);
-        let written = match login {
-            Some(login) => options.serialize_into(&mut bytes, &(self, login)),
-            None => options.serialize_into(&mut bytes, self),
-        };
+        let written = bincode::DefaultOptions::new().serialize_into(&mut bytes, self);
         written.expect("plain data without a size limit always serializes");
         bytes
     }
 
-    /// Decodes a message. Returns `None` if it is malformed.
+    /// Decodes a message of the current link protocol. Returns `None` if it is malformed.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let options = bincode::DefaultOptions::new();
-        if let Ok(message) = options.deserialize(bytes) {
-            return Some(message);
-        }
-        let (mut message, login): (Self, _) = options.deserialize(bytes).ok()?;
-        match &mut message.content {
-            LeaseContent::Write(LeaseWrite { caller, .. })
-            | LeaseContent::Offer(LeaseOffer { holder: caller, .. }) => caller.login = Some(login),
-            _ => return None,
-        }
-        Some(message)
+        bincode::DefaultOptions::new().deserialize(bytes).ok()
     }
 
     /// Whether it passes a lease to its home, or to the node that keeps its copy.
@@ -150,7 +136,10 @@ impl LeaseMessage {
         match &self.content {
             LeaseContent::Write(write) => Some(&write.request.subject),
             LeaseContent::Offer(offer) => Some(&offer.key.client.subject),
-            LeaseContent::Written(_) | LeaseContent::Refused(_) | LeaseContent::Offered(_) => None,
+            LeaseContent::Written(_)
+            | LeaseContent::Refused(_)
+            | LeaseContent::Offered(_)
+            | LeaseContent::Outranked(_) => None,
         }
     }
 }

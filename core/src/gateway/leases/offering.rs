@@ -7,7 +7,7 @@ use super::calls::Call;
 use super::event::LeaseEffect;
 use super::key::LeaseKey;
 use super::lease::SharedState;
-use super::message::{LeaseContent, OfferOutcome};
+use super::message::LeaseContent;
 use super::table::OutgoingOffer;
 use super::{Effects, Leases};
 
@@ -29,30 +29,29 @@ impl Leases {
         self.send(now, partner.node, call, LeaseContent::Offer(offer), out);
     }
 
-    /// `response` is that of a registration which has waited for this offer.
-    pub(super) fn on_offered(
+    /// The partner knows of a deregistration with the stamp `ended`. `response` is that of a registration which has waited for the offer.
+    pub(super) fn on_offer_outranked(
         &mut self,
         now: Instant,
-        (key, state): (&LeaseKey, SharedState),
+        key: &LeaseKey,
         response: Option<LeaseEffect>,
-        outcome: OfferOutcome,
+        ended: u64,
         out: &mut Effects,
     ) {
-        match (response, outcome) {
-            // The forwarded registration predates a deregistration, because it was delayed or the
+        match response {
+            // The forwarded registration predates the deregistration, because it was delayed or the
             // clocks differ. Return a later stamp: a sender that still waits retries with it.
-            (Some(LeaseEffect::ToNode(sender, mut message)), OfferOutcome::Ended(stamp)) => {
-                message.content =
-                    LeaseContent::Offered(OfferOutcome::Ended(stamp.saturating_add(1)));
+            Some(LeaseEffect::ToNode(sender, mut message)) => {
+                message.content = LeaseContent::Outranked(ended.saturating_add(1));
                 out.push(LeaseEffect::ToNode(sender, message));
                 return self.table.await_repeat(now, key);
             }
-            (Some(response), OfferOutcome::Ended(stamp)) => {
-                self.table.raise_above(key, stamp);
+            Some(response) => {
+                self.table.raise_above(key, ended);
                 out.push(response);
             }
-            (response, _) => out.extend(response),
+            None => {}
         }
-        self.table.on_offered(now, key, state, outcome, out);
+        self.table.on_end_reported(now, key, ended, out);
     }
 }

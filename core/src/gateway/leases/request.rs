@@ -17,7 +17,7 @@ use crate::protocol::nacos::timers::HeartbeatTimer;
 /// What a lease publishes, and how long it lasts without a renewal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseTerms {
-    pub(super) text: Arc<str>,
+    pub(crate) text: Arc<str>,
     /// `None` if the registration has no health.
     pub(super) unhealthy_after: Option<Duration>,
     pub(super) removed_after: Duration,
@@ -111,7 +111,7 @@ pub struct LeaseRequest {
     pub(super) service: DataInfoId,
     /// The Nacos cluster; empty for a provider.
     pub(super) cluster: Arc<str>,
-    pub(super) action: LeaseAction,
+    pub(crate) action: LeaseAction,
 }
 
 impl LeaseRequest {

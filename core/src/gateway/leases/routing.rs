@@ -67,14 +67,8 @@ impl Leases {
         match message.content {
             LeaseContent::Write(write) => self.on_write(now, call, write, out),
             LeaseContent::Offer(offer) => {
-                let outcome = LeaseContent::Offered(
-                    if self.table.is_delayed(now, self.wall_ms, call, &offer) {
-                        OfferOutcome::Declined
-                    } else {
-                        self.table.on_offer(now, self.wall_ms, call, offer, out)
-                    },
-                );
-                out.push(LeaseEffect::respond(me.node, call, outcome));
+                let response = self.table.on_offer(now, self.wall_ms, call, offer, out);
+                out.push(LeaseEffect::respond(me.node, call, response));
             }
             response => {
                 if let Some(call) = self.calls.take(call.number) {
@@ -99,7 +93,11 @@ impl Leases {
                 }
             }
             (Call::Offer { key, state, response }, LeaseContent::Offered(outcome)) => {
-                self.on_offered(now, (&key, state), response, outcome, out);
+                out.extend(response);
+                self.table.on_offered(now, &key, state, outcome, out);
+            }
+            (Call::Offer { key, response, .. }, LeaseContent::Outranked(ended)) => {
+                self.on_offer_outranked(now, &key, response, ended, out);
             }
             (call, _) => self.on_unanswered(now, call, out),
         }

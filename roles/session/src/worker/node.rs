@@ -7,6 +7,7 @@ use rollcall_core::engine::Engine;
 use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{CoreId, NodeId};
+use rollcall_core::older_peers;
 use rollcall_core::session;
 use rollcall_core::worker::{
     ChannelInput, CoreReport, CoreSample, NodeIo, PeerArrival, ProbeEvent, SiblingMessage,
@@ -167,7 +168,8 @@ impl NodeIo for CoreIo {
     }
 
     fn send_lease(&mut self, node: NodeId, message: &LeaseMessage) -> bool {
-        self.messenger().is_some_and(|it| it.send_lease(node, &message.encode()))
+        let encode = |protocol| older_peers::leases::encode(message, protocol);
+        self.messenger().is_some_and(|messenger| messenger.send_lease(node, encode))
     }
 
     fn poll_federation(&mut self) -> bool {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::gateway::homes::HomeCandidate;
 use crate::gateway::leases::key::LeaseKey;
-use crate::gateway::leases::message::{LeaseOffer, OfferOutcome};
+use crate::gateway::leases::message::{LeaseOffer, OUTDATED_PENALTY_MS, OfferOutcome};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{Incarnation, NodeId};
@@ -113,25 +113,23 @@ impl Lease {
         outage_ended_at: Instant,
     ) -> LeaseOffer {
         self.sharing.next_offer = NextOffer::AfterResponse;
-        let mut terms = self.terms.clone();
-        // A home that has stored this lease is offered the rival text next. That loses there, and so passes the dispute on.
-        if self.is_misplaced()
-            && self.is_shared()
-            && let Some(rival) = self.rival_text()
-        {
-            terms.text = rival;
-        }
-        let mut offer = LeaseOffer {
+        let (stamp, is_outdated) = match self.freshness {
+            Freshness::Current | Freshness::SentOn => (self.stamp, false),
+            Freshness::Outdated => (self.stamp, true),
+            Freshness::Inherited => (self.stamp.saturating_add(OUTDATED_PENALTY_MS), true),
+        };
+        // The dispute follows the lease, because only a home that publishes it can ask the client.
+        let is_at_home = self.is_misplaced() && self.is_shared();
+        LeaseOffer {
             key: key.clone(),
             holder: self.holder.clone(),
-            terms,
-            stamp: self.text_stamp(),
+            terms: self.terms.clone(),
+            stamp,
             silence: now.since(self.renewed_at.max(outage_ended_at)),
-        };
-        if !self.can_be_extended() {
-            offer.mark_deadline_final();
+            is_deadline_final: !self.can_be_extended(),
+            is_outdated,
+            rival_text: if is_at_home { self.rival_text() } else { None },
         }
-        offer
     }
 
     /// Records the response to the offer of the state `offered`. Returns true if the home has taken
@@ -144,19 +142,11 @@ impl Lease {
     ) -> bool {
         self.sharing.next_offer = NextOffer::AtOnce;
         self.stop_awaiting_partner();
-        match outcome {
-            OfferOutcome::Published | OfferOutcome::Stored => self.sharing.shared = Some(offered),
-            OfferOutcome::Ended(_) => {
-                // The partner has no other text, and only a deregistration from before this lease.
-                self.freshness = Freshness::Current;
-                self.sharing.back_off(now, limits::LEASE_OFFER_RETRY_MAX);
-                return false;
-            }
-            OfferOutcome::Declined => {
-                self.sharing.back_off(now, limits::LEASE_OFFER_RETRY_MAX);
-                return false;
-            }
+        if outcome == OfferOutcome::Declined {
+            self.sharing.back_off(now, limits::LEASE_OFFER_RETRY_MAX);
+            return false;
         }
+        self.sharing.shared = Some(offered);
         if !self.is_misplaced() {
             self.sharing.reset_backoff();
             return false;
@@ -168,6 +158,13 @@ impl Lease {
         }
         self.sharing.back_off(now, limits::LEASE_HANDOVER_RETRY_MAX);
         false
+    }
+
+    /// Records that the partner has no other text, and only a deregistration from before this lease.
+    pub(in crate::gateway::leases) fn on_earlier_end(&mut self, now: Instant) {
+        self.stop_awaiting_partner();
+        self.freshness = Freshness::Current;
+        self.sharing.back_off(now, limits::LEASE_OFFER_RETRY_MAX);
     }
 
     /// Delays the next offer, which ends the lease unless its registration is repeated first.

@@ -1,10 +1,19 @@
 //! Decides which text of a lease wins if nodes disagree. The later stamp does, unless its node was cut off. Where stamps cannot
 //! tell, the client is asked to register again.
+//!
+//! | From | Event | [`Freshness`] |
+//! |---|---|---|
+//! | any | The node is cut off, or sends a registration on meanwhile | `SentOn` |
+//! | `SentOn` | The node rejoins the cluster | `Outdated` |
+//! | not `SentOn` | It adopts an offer | `Inherited` if that is outdated, or else `Current` |
+//! | `Inherited` | The client renews | `Current` |
+//! | `Outdated` | An offer shows that a provider has sent its last request here | `Current` |
+//! | any | The node accepts a registration, or the partner knows only an earlier deregistration | `Current` |
 
 use std::sync::Arc;
 
 use crate::gateway::homes::HomeCandidate;
-use crate::gateway::leases::message::LeaseOffer;
+use crate::gateway::leases::message::{LeaseOffer, OUTDATED_PENALTY_MS};
 use crate::gateway::leases::request::LeaseTerms;
 use crate::limits;
 use crate::machine::Instant;
@@ -20,6 +29,8 @@ pub(in crate::gateway::leases) enum Freshness {
     SentOn,
     /// The cluster has also gone on without this node. Any other node's text is the later one.
     Outdated,
+    /// This node has adopted an outdated offer, and the client has sent no request since. The stamp includes the penalty.
+    Inherited,
 }
 
 impl Freshness {
@@ -87,10 +98,8 @@ impl Lease {
     /// The stamp with which its text competes with that of another node, even if this node's clock is ahead.
     pub(super) fn text_stamp(&self) -> u64 {
         match self.freshness {
-            Freshness::Current | Freshness::SentOn => self.stamp,
-            Freshness::Outdated => {
-                self.stamp.saturating_sub(limits::LINK_CLOCK_SKEW_MAX.as_millis() as u64)
-            }
+            Freshness::Current | Freshness::SentOn | Freshness::Inherited => self.stamp,
+            Freshness::Outdated => self.stamp.saturating_sub(OUTDATED_PENALTY_MS),
         }
     }
 
@@ -100,16 +109,16 @@ impl Lease {
         &mut self,
         now: Instant,
         offer: &mut LeaseOffer,
-        is_offer_outdated: bool,
     ) {
         if self.terms.has_health() || self.terms == offer.terms {
             return;
         }
         // The offer's own time on the link makes it look more recent.
         let (renewed_at, margin) = (now - offer.silence, limits::NACOS_FORWARD_TIMEOUT / 4);
-        if is_offer_outdated && renewed_at > self.renewed_at + margin {
-            offer.stamp = offer.stamp.max(self.stamp.saturating_add(1));
-        } else if !is_offer_outdated
+        if offer.is_outdated && renewed_at > self.renewed_at + margin {
+            offer.stamp = offer.text_stamp().max(self.stamp.saturating_add(1));
+            offer.is_outdated = false;
+        } else if !offer.is_outdated
             && self.freshness == Freshness::Outdated
             && self.extension == Extension::Unused
             && self.renewed_at > renewed_at
@@ -130,16 +139,18 @@ impl Lease {
         let health = self.health;
         self.on_remote_renewal(now, &offer);
         let has_resumed = self.health != health;
+        let stamp = offer.text_stamp();
         // An offer that only returns this node's state is no registration.
-        if offer.stamp != self.stamp {
-            self.registered_stamp = self.registered_stamp.max(offer.stamp);
+        if stamp != self.stamp {
+            self.registered_stamp = self.registered_stamp.max(stamp);
         }
-        let is_later = offer.stamp > self.text_stamp();
+        let is_later = stamp > self.text_stamp();
+        let (own, offered) = (&self.terms.text, &offer.terms.text);
+        let (winner, loser) = if is_later { (offered, own) } else { (own, offered) };
+        let rival = offer.rival_text.as_ref().unwrap_or(loser);
         // A provider repeats its text, so nobody needs to ask it.
-        if self.terms.text != offer.terms.text && !self.is_copy() && self.terms.has_health() {
-            let loser = if is_later { &self.terms } else { &offer.terms };
-            self.dispute =
-                Some(Box::new(Dispute { rival: Some(Arc::clone(&loser.text)), asked: 0 }));
+        if rival != winner && !self.is_copy() && self.terms.has_health() {
+            self.dispute = Some(Box::new(Dispute { rival: Some(Arc::clone(rival)), asked: 0 }));
         }
         if !is_later {
             return has_resumed && !self.is_copy();
@@ -149,11 +160,13 @@ impl Lease {
         if has_changed || self.is_copy() {
             self.holder = offer.holder;
         }
-        (self.terms, self.stamp) = (offer.terms, offer.stamp);
-        if self.freshness == Freshness::Outdated {
-            self.freshness = Freshness::Current;
-        }
-        self.sharing.set_shared(sender.map(|partner| SharedState::new(partner, offer.stamp)));
+        (self.terms, self.stamp) = (offer.terms, stamp);
+        self.freshness = match self.freshness {
+            Freshness::SentOn => Freshness::SentOn,
+            _ if offer.is_outdated => Freshness::Inherited,
+            _ => Freshness::Current,
+        };
+        self.sharing.set_shared(sender.map(|partner| SharedState::new(partner, stamp)));
         has_changed && !self.is_copy()
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::gateway::leases::key::LeaseKey;
 use crate::gateway::leases::lease::{Lease, Publication, SharedState};
-use crate::gateway::leases::message::{CallId, LeaseOffer, OfferOutcome};
+use crate::gateway::leases::message::{CallId, LeaseContent, LeaseOffer, OfferOutcome};
 use crate::history::Cause;
 use crate::limits;
 use crate::machine::Instant;
@@ -54,20 +54,15 @@ impl LeaseTable {
 
     /// Whether an offer that this node would publish has waited for the end of a partition or a stall. The lease may have
     /// ended meanwhile, and a new publish would outrank that deregistration.
-    pub(in crate::gateway::leases) fn is_delayed(
-        &self,
-        now: Instant,
-        wall_ms: u64,
-        call: CallId,
-        offer: &LeaseOffer,
-    ) -> bool {
-        transit_time(wall_ms, offer)
-            > Duration::from_millis(limits::DEREGISTRATION_SKEW_MS.unsigned_abs())
+    fn is_delayed(&self, now: Instant, wall_ms: u64, call: CallId, offer: &LeaseOffer) -> bool {
+        let age = Duration::from_millis(wall_ms.saturating_sub(offer.stamp));
+        let skew = Duration::from_millis(limits::DEREGISTRATION_SKEW_MS.unsigned_abs());
+        (offer.is_outdated || age.saturating_sub(offer.silence) > skew)
             && self.is_healing(now, call.from.node)
             && self.homes.place(&offer.key.client.subject).is_first
     }
 
-    /// Takes a lease from another node: to publish it if this node is the home, or else as a copy.
+    /// Takes a lease from another node: to publish it if this node is the home, or else as a copy. Returns the response.
     pub(in crate::gateway::leases) fn on_offer(
         &mut self,
         now: Instant,
@@ -75,19 +70,22 @@ impl LeaseTable {
         call: CallId,
         mut offer: LeaseOffer,
         out: &mut Effects,
-    ) -> OfferOutcome {
+    ) -> LeaseContent {
+        if self.is_delayed(now, wall_ms, call, &offer) {
+            return LeaseContent::Offered(OfferOutcome::Declined);
+        }
         let placement = self.homes.place(&offer.key.client.subject);
         let existing = self.store.get(&offer.key);
         if existing.is_none()
             && let Some(stamp) = self.ended.stamp_of(&offer.key)
-            && stamp >= offer.stamp
+            && stamp >= offer.text_stamp()
         {
-            return OfferOutcome::Ended(stamp);
+            return LeaseContent::Outranked(stamp);
         }
         let grows = existing.is_none_or(|lease| lease.terms.text.len() < offer.terms.text.len());
         let is_full = self.store.copy_bytes() >= limits::LEASE_COPIES_BYTES_MAX;
         if self.is_stopping || grows && is_full && !placement.is_first {
-            return OfferOutcome::Declined;
+            return LeaseContent::Offered(OfferOutcome::Declined);
         }
         let create = || Lease::new(offer.holder.clone(), offer.terms.clone(), placement, 0);
         let key = self.store.find_or_insert(offer.key.clone(), create);
@@ -100,8 +98,7 @@ impl LeaseTable {
             if is_home && !self.homes.is_stopping(call.from.node) {
                 lease.doubt();
             }
-            let is_outdated = transit_time(wall_ms, &offer) > limits::LINK_CLOCK_SKEW_MAX / 2;
-            lease.order_after_partition(now, &mut offer, is_outdated);
+            lease.order_after_partition(now, &mut offer);
             lease.merge(now, offer, sender) || is_unproven
         });
         if must_publish == Some(true) {
@@ -109,9 +106,9 @@ impl LeaseTable {
         }
         let publication = self.store.get(&key).map(Lease::publication);
         if is_home && publication == Some(Publication::Confirmed) {
-            OfferOutcome::Published
+            LeaseContent::Offered(OfferOutcome::Published)
         } else {
-            OfferOutcome::Stored
+            LeaseContent::Offered(OfferOutcome::Stored)
         }
     }
 
@@ -144,14 +141,6 @@ impl LeaseTable {
         let Some(key) = self.store.find(key) else {
             return;
         };
-        if let OfferOutcome::Ended(stamp) = outcome
-            && let Some(lease) = self.store.get(&key)
-            && lease.stamp <= stamp
-        {
-            let cause = lease.cause_of_reported_end();
-            self.ended.insert(&key, stamp);
-            return self.remove(&key, cause, out);
-        }
         if self.store.update(&key, |lease| lease.on_offered(now, offered, outcome)) == Some(true)
             && let Some(lease) = self.store.get(&key)
         {
@@ -160,14 +149,35 @@ impl LeaseTable {
                 self.store.remove(&key);
             }
         }
-        // If the other two nodes were lost, it would bring back an earlier text and an earlier deadline.
-        if self.store.get(&key).is_some_and(Lease::is_surplus_copy) {
-            self.store.remove(&key);
+        self.drop_if_surplus(&key);
+    }
+
+    /// Handles the response to an offer, if the partner knows of a deregistration with the stamp `ended`.
+    pub(in crate::gateway::leases) fn on_end_reported(
+        &mut self,
+        now: Instant,
+        key: &LeaseKey,
+        ended: u64,
+        out: &mut Effects,
+    ) {
+        let Some(key) = self.store.find(key) else {
+            return;
+        };
+        if let Some(lease) = self.store.get(&key)
+            && lease.stamp <= ended
+        {
+            let cause = lease.cause_of_reported_end();
+            self.ended.insert(&key, ended);
+            return self.remove(&key, cause, out);
+        }
+        self.store.update(&key, |lease| lease.on_earlier_end(now));
+        self.drop_if_surplus(&key);
+    }
+
+    /// If the other two nodes were lost, a surplus copy would bring back an earlier text and an earlier deadline.
+    fn drop_if_surplus(&mut self, key: &LeaseKey) {
+        if self.store.get(key).is_some_and(Lease::is_surplus_copy) {
+            self.store.remove(key);
         }
     }
-}
-
-/// How long an offer seems to have been on its way. That of an outdated lease is backdated.
-fn transit_time(wall_ms: u64, offer: &LeaseOffer) -> Duration {
-    Duration::from_millis(wall_ms.saturating_sub(offer.stamp)).saturating_sub(offer.silence)
 }

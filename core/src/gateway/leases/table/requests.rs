@@ -6,7 +6,7 @@ use crate::gateway::leases::calls::too_many_requests;
 use crate::gateway::leases::event::LeaseEffect;
 use crate::gateway::leases::key::LeaseKey;
 use crate::gateway::leases::lease::{Freshness, Lease};
-use crate::gateway::leases::message::{CallId, LeaseContent, LeaseWrite, OfferOutcome};
+use crate::gateway::leases::message::{CallId, LeaseContent, LeaseWrite};
 use crate::gateway::leases::request::{LeaseAction, LeaseReply, LeaseTerms};
 use crate::gateway::{Refusal, RefusalKind};
 use crate::history::Cause;
@@ -75,8 +75,7 @@ impl LeaseTable {
             && stamp > write.stamp
             && call.from.node != me
         {
-            let outcome = LeaseContent::Offered(OfferOutcome::Ended(stamp));
-            out.push(LeaseEffect::respond(me, call, outcome));
+            out.push(LeaseEffect::respond(me, call, LeaseContent::Outranked(stamp)));
             return None;
         }
         let placement = self.homes.place(&key.client.subject);

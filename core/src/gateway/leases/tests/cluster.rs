@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::gateway::homes::HomeCandidate;
 use crate::history::Cause;
 use crate::model::names::{CoreId, Incarnation, NodeCore};
+use crate::older_peers;
 
 use super::*;
 
@@ -33,6 +34,8 @@ pub(super) struct TestCluster {
     /// While this is set, publishes get no result and are collected here.
     pub(super) unanswered: Option<Vec<(NodeCore, u64)>>,
     pub(super) reply: Option<Result<LeaseReply, Refusal>>,
+    /// The protocol of all links.
+    pub(super) protocol: u8,
     last_ticket: u64,
 }
 
@@ -56,6 +59,7 @@ impl TestCluster {
             failures: VecDeque::new(),
             unanswered: None,
             reply: None,
+            protocol: older_peers::TYPED_PROTOCOL,
             last_ticket: 0,
         };
         (1..=nodes).for_each(|node| cluster.start(NodeId(node)));
@@ -145,7 +149,10 @@ impl TestCluster {
                     self.handle(at, LeaseEvent::Unsent(message));
                 }
                 LeaseEffect::ToNode(node, message) => {
-                    let message = LeaseMessage::decode(&message.encode()).expect("it decodes");
+                    let bytes = older_peers::leases::encode(&message, self.protocol);
+                    let message =
+                        older_peers::leases::decode(&bytes, self.protocol, self.now.wall_ms)
+                            .expect("it decodes");
                     self.handle(NodeCore { node, ..at }, LeaseEvent::Message(Box::new(message)));
                 }
                 LeaseEffect::Publish { number, key, text, .. } => {

@@ -1,9 +1,14 @@
 //! Tests of forwarding, handovers and copies among three nodes.
 
 use super::*;
-use crate::gateway::leases::message::{CallId, LeaseOffer};
 use crate::history::Cause;
 use crate::model::names::NodeCore;
+use crate::older_peers::TYPED_PROTOCOL;
+
+/// Each case on links with the oldest and the current form of the messages.
+fn on_both_protocols<T: Copy>(cases: [T; 4]) -> impl Iterator<Item = (u8, T)> {
+    [10, TYPED_PROTOCOL].into_iter().flat_map(move |protocol| cases.map(|case| (protocol, case)))
+}
 
 /// A cluster with one provider, and the provider's home.
 fn with_provider() -> (TestCluster, NodeId) {
@@ -589,8 +594,9 @@ fn a_former_copy_brings_no_earlier_value_back_when_the_home_and_its_copy_are_los
 
 #[test]
 fn the_last_value_of_a_provider_wins_after_a_partition_on_whichever_side_it_was_sent() {
-    for (cut_off, last) in [(1, 1), (1, 2), (2, 1), (2, 2)] {
+    for (protocol, (cut_off, last)) in on_both_protocols([(1, 1), (1, 2), (2, 1), (2, 2)]) {
         let mut cluster = TestCluster::new(2);
+        cluster.protocol = protocol;
         cluster.unlinked = vec![NodeId(1), NodeId(2)];
         for (node, value) in [(3 - last, "earlier"), (last, "later")] {
             cluster.send(node, put(value, 300));
@@ -639,8 +645,9 @@ fn the_loss_of_a_peer_revives_no_copy_that_has_run_out_while_its_node_was_cut_of
 
 #[test]
 fn a_series_of_handovers_restarts_the_timers_of_a_dead_instance_only_once() {
-    for (first_s, period_s) in [(1, 4), (5, 8), (14, 3), (16, 5)] {
+    for (protocol, (first_s, period_s)) in on_both_protocols([(1, 4), (5, 8), (14, 3), (16, 5)]) {
         let mut cluster = TestCluster::new(3);
+        cluster.protocol = protocol;
         cluster.send(1, register(ADDRESS));
         let mut states = Vec::new();
 
@@ -666,28 +673,65 @@ fn a_series_of_handovers_restarts_the_timers_of_a_dead_instance_only_once() {
 
 #[test]
 fn an_instance_that_was_renewed_after_a_request_to_move_turns_unhealthy() {
-    let mut cluster = TestCluster::new(2);
+    let (mut cluster, home, offer) = empty_home_and_offer(register(ADDRESS));
     cluster.send(1, register(ADDRESS));
-    let home = cluster.holder();
     cluster.wait(10_000);
     cluster.broadcast(|_| LeaseEvent::Stalled);
     cluster.broadcast(|_| LeaseEvent::AskedToMove);
     cluster.wait(11_000);
-    cluster.send(home.0, beat(ADDRESS, LIGHT));
+    cluster.send(1, beat(ADDRESS, LIGHT));
     cluster.wait(1_000);
 
-    let (at, _) = *cluster.connections.first().expect("one");
-    let request = register(ADDRESS);
-    let (key, LeaseAction::Put(terms)) = (LeaseKey::new(&request, None), request.action) else {
-        panic!("no registration");
-    };
-    let (holder, stamp) = (caller(None), cluster.now.wall_ms);
-    let mut offer = LeaseOffer { key, holder, terms, stamp, silence: Duration::ZERO };
-    offer.mark_deadline_final();
-    let call = CallId { from: NodeCore { node: NodeId(3 - home.0), ..at }, number: 0 };
-    let message = LeaseMessage { call, content: LeaseContent::Offer(offer) };
-    cluster.handle(at, LeaseEvent::Message(Box::new(message)));
+    deliver(&mut cluster, home, LeaseOffer { is_deadline_final: true, ..offer });
     cluster.wait(15_000);
 
     assert_eq!(cluster.texts(), [UNHEALTHY]);
+}
+
+/// A core that holds no lease, and the offer of a lease whose home it is.
+fn empty_home_and_offer(request: LeaseRequest) -> (TestCluster, NodeCore, LeaseOffer) {
+    let cluster = TestCluster::new(2);
+    let is_home = |machine: &&Leases| {
+        let homes = machine.homes();
+        homes.place(&request.subject).is_home && homes.core_of(&request.subject) == homes.me().core
+    };
+    let home = cluster.machines.values().find(is_home).expect("a home").homes().me();
+    let (key, LeaseAction::Put(terms)) = (LeaseKey::new(&request, None), request.action) else {
+        panic!("no registration");
+    };
+    let offer = LeaseOffer {
+        key,
+        holder: caller(None),
+        terms,
+        stamp: cluster.now.wall_ms,
+        silence: Duration::ZERO,
+        is_deadline_final: false,
+        is_outdated: false,
+        rival_text: None,
+    };
+    (cluster, home, offer)
+}
+
+/// Delivers an offer from the other of two nodes.
+fn deliver(cluster: &mut TestCluster, to: NodeCore, offer: LeaseOffer) {
+    let call = CallId { from: NodeCore { node: NodeId(3 - to.node.0), ..to }, number: 0 };
+    let message = LeaseMessage { call, content: LeaseContent::Offer(offer) };
+    cluster.handle(to, LeaseEvent::Message(Box::new(message)));
+}
+
+#[test]
+fn a_rival_text_is_never_published_and_makes_its_client_register_again() {
+    const RIVAL: &str = "10.0.0.7:80?weight=3";
+    let (mut cluster, home, offer) = empty_home_and_offer(register(ADDRESS));
+    let offer = LeaseOffer { rival_text: Some(RIVAL.into()), ..offer };
+
+    for _ in 0..2 {
+        deliver(&mut cluster, home, offer.clone());
+        cluster.wait(100);
+        assert_eq!(cluster.texts(), [ADDRESS]);
+    }
+
+    assert_eq!(cluster.send(1, beat(ADDRESS, FULL)), RENEWED);
+    assert_eq!(cluster.send(1, beat(RIVAL, FULL)), REGISTERED);
+    assert_eq!(cluster.texts(), [RIVAL]);
 }
