@@ -196,11 +196,21 @@ impl Retention {
     /// After an outage of the session nodes, a publisher has returned when another session claims it.
     #[inline]
     pub(super) fn on_holder_moved(&mut self, now: Now, from: Holder, to: Holder) {
-        if let ComebackPhase::Running(Comeback { outage: Outage::SessionTier, .. }) = self.comeback
+        if let ComebackPhase::Running(comeback) = &self.comeback
+            && comeback.outage == Outage::SessionTier
             && !from.is_same_session(to)
+            && !self.is_slow_client_in_time(now.monotonic, from, comeback.deadline)
         {
             self.on_publisher_returned(now);
         }
+    }
+
+    /// Whether a client has longer than the comeback's `deadline`, and time left. Its return then shows no obstacle.
+    fn is_slow_client_in_time(&self, now: Instant, holder: Holder, deadline: Instant) -> bool {
+        let client = holder.connect_id.client_class().times();
+        let grace = client.grace_under(self.return_grace, limits::RESTART_GRACE);
+        let extra = grace.saturating_sub(self.return_grace);
+        !extra.is_zero() && now + limits::RESTART_GRACE_AFTER_RETURN < deadline + extra
     }
 
     fn start_comeback(

@@ -135,7 +135,10 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
             cause,
             Cause::GraceExpired | Cause::HeartbeatTimeout | Cause::Operator | Cause::Revoked
         );
-        if is_by_client && !countdowns::is_running_lease(publisher) {
+        // A client that has time of its own left follows its own timer, so its return shows no obstacle.
+        let has_time =
+            publisher.registered.lifetime().time_left() > Some(limits::CHECKPOINT_INTERVAL);
+        if is_by_client && !has_time {
             state.retention.on_publisher_returned(now);
         }
         let Some(datum) = state.datums.get_mut(data_info_id) else {

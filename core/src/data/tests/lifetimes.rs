@@ -107,6 +107,19 @@ fn a_slow_client_gets_its_whole_grace_period_after_each_restart() {
 }
 
 #[test]
+fn only_a_client_that_is_late_for_its_own_deadline_postpones_the_removals() {
+    for (lifetime, next_s) in [(Lifetime::Default, 5), (Lifetime::SlowClient(seconds(80)), 1)] {
+        let returning = || publisher("a", 1, 1, "x").with_lifetime(lifetime);
+        let mut node = restarted_with([returning(), publisher("dead", 1, 2, "y")]);
+        wait(&mut node, 39);
+
+        node.put("s", returning());
+
+        assert_eq!(next_removal(&mut node), Some(next_s));
+    }
+}
+
+#[test]
 fn a_nacos_instance_turns_unhealthy_and_leaves_by_its_own_timers() {
     let text = "10.0.0.1:80?preserved.heart.beat.timeout=60000&preserved.ip.delete.timeout=90000";
     let text = Instance::parse(text).unwrap().to_string();

@@ -258,3 +258,32 @@ fn an_outage_of_all_sessions_counts_as_a_restart_however_long_it_lasts() {
         assert_shrinks_at(&mut nodes, deadline, publishers, 0);
     }
 }
+
+#[test]
+fn after_an_outage_of_all_sessions_only_a_client_that_is_late_postpones_the_removals() {
+    let grpc = ConnectId::GRPC_GENERATION_BIT;
+    for (generation, stay_s) in [(grpc, 44), (grpc | ConnectId::SLOW_GENERATION_BIT, 40)] {
+        let register = |nodes: &mut TestDataNodes, session: NodeId, stamp: u32| {
+            let mut claim = Publisher { precedence: order(1, stamp), ..published(session, "p", 1) };
+            claim.holder.connect_id =
+                ConnectId { core: CoreId(0), slot: ConnectId::FIRST_GATEWAY_SLOT, generation };
+            let (data_info_id, publisher) = (id("s"), Arc::new(claim));
+            let put = ToData::Put { data_info_id, publisher, token: Token(1) };
+            nodes.send(session, A, PeerPayload::ToData(put));
+        };
+        let mut nodes = TestDataNodes::new();
+        nodes.put(C, A, "dead", 1);
+        register(&mut nodes, C, 1);
+        nodes.has_no_sessions = true;
+        nodes.incarnations.retain(|(node, _)| *node != C);
+        nodes.commit(&ALL, |_| {});
+        nodes.has_no_sessions = false;
+        nodes.commit(&ALL, |_| {});
+        let deadline = nodes.now.monotonic + stay_s * SECOND;
+
+        run_for(&mut nodes, 39 * SECOND);
+        register(&mut nodes, B, 2);
+
+        assert_shrinks_at(&mut nodes, deadline, 2, 1);
+    }
+}
