@@ -735,3 +735,26 @@ fn a_rival_text_is_never_published_and_makes_its_client_register_again() {
     assert_eq!(cluster.send(1, beat(RIVAL, FULL)), REGISTERED);
     assert_eq!(cluster.texts(), [RIVAL]);
 }
+
+#[test]
+fn an_outdated_text_is_passed_on_as_outdated_until_its_client_renews() {
+    let (mut cluster, home, offer) = empty_home_and_offer(put("one", 300));
+    let stamp = offer.stamp;
+    let passed_on = |cluster: &mut TestCluster| {
+        cluster.undelivered.clear();
+        cluster.wait(3_000);
+        match cluster.undelivered.pop().map(|(_, message)| message.content) {
+            Some(LeaseContent::Offer(offer)) => (offer.is_outdated, offer.stamp),
+            other => panic!("{other:?}"),
+        }
+    };
+    let other = NodeId(3 - home.node.0);
+    cluster.silent = vec![other];
+
+    deliver(&mut cluster, home, LeaseOffer { is_outdated: true, ..offer });
+    cluster.start(other);
+    assert_eq!(passed_on(&mut cluster), (true, stamp));
+
+    cluster.send(home.node.0, put("one", 300));
+    assert_eq!(passed_on(&mut cluster), (false, stamp + 3_000));
+}
