@@ -5,6 +5,9 @@
 //! support of those releases.
 
 pub mod leases;
+mod registrations;
+
+pub(crate) use registrations::{is_typed, translate_received, translate_sent};
 
 /// The first link protocol in which every message has a type.
 pub const TYPED_PROTOCOL: u8 = 12;

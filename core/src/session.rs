@@ -328,8 +328,8 @@ impl Session {
                 let check = side.on_lease_check(now, context, connection, origin, info, boxes);
                 return check.map_or((), |check| self.forward(now, check, out));
             }
-            ClientRequest::BatchPart(info, part) => {
-                return match side.on_batch_part(now, context, connection, origin, info, *part) {
+            ClientRequest::Batch(info, batch) => {
+                return match side.on_batch(now, context, connection, origin, info, *batch) {
                     Ok(message) => self.forward(now, message, out),
                     Err(response) => out.push(Effect::respond(origin, response)),
                 };

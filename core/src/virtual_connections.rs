@@ -11,6 +11,7 @@
 //! The events of one connection reach the session in order, and a request without credit waits for
 //! it. After every input, the driver takes the effects from [`GatewayTable::next_effect`].
 
+mod batches;
 mod connection;
 mod effect;
 mod leases;

@@ -9,7 +9,9 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
 use bincode::Options;
-use rollcall_core::cluster::exchange::{self, Denial, OwnerLimit, ToData, ToSession};
+use rollcall_core::cluster::exchange::{
+    self, BatchVerdict, ClaimEvent, Denial, OwnerLimit, ToData, ToSession,
+};
 use rollcall_core::cluster::link::{
     Advertised, DialTarget, Hello, LinkNotice, ProtocolRange, Roles,
 };
@@ -80,6 +82,7 @@ fn links() -> Json {
         .with::<SocketAddr>();
     let layouts = layouts.with::<Hello>().with::<RegisterId>();
     let layouts = layouts.with::<OwnerLimit>().with::<Denial>();
+    let layouts = layouts.with::<BatchVerdict>().with::<ClaimEvent>();
     let layouts = layouts.with::<exchange::DatumChange>().with::<ToData>();
     let layouts = layouts.with::<ToSession>().with::<ToReplica>();
     layouts.with::<PeerPayload>().with::<PeerMessage>().listed()
@@ -98,9 +101,21 @@ fn first_links() -> Json {
     ])
 }
 
-/// The part of [`links`] with only the first variants of these enums.
-fn links_up_to(variant_counts: &[(&str, u32)]) -> Json {
+/// The part of [`links`] that protocols 9 to 11 have.
+fn untyped_links() -> Json {
     let mut layouts = links();
+    for (name, count) in [("ToData", 5), ("ToSession", 6)] {
+        let variants = layouts[name]["ENUM"].as_object_mut().unwrap();
+        variants.retain(|number, _| number.parse::<u32>().unwrap() < count);
+    }
+    let later = ["Batch", "BatchVerdict", "ClaimEvent", "ClaimReport"];
+    layouts.as_object_mut().unwrap().retain(|name, _| !later.contains(&name.as_str()));
+    layouts
+}
+
+/// The part of [`untyped_links`] with only the first variants of these enums.
+fn links_up_to(variant_counts: &[(&str, u32)]) -> Json {
+    let mut layouts = untyped_links();
     for &(name, count) in variant_counts {
         let variants = layouts[name]["ENUM"].as_object_mut().unwrap();
         variants.retain(|number, _| number.parse::<u32>().unwrap() < count);
@@ -254,8 +269,8 @@ fn added_in(protocol: u8) -> Json {
         }
         6 => {
             let mut added = Layouts::new().with::<NodeCondition>().listed();
-            added["ToData"] = links()["ToData"].take();
-            added["ToSession"] = links()["ToSession"].take();
+            added["ToData"] = untyped_links()["ToData"].take();
+            added["ToSession"] = untyped_links()["ToSession"].take();
             json!({ "links": added })
         }
         7 => {
@@ -273,7 +288,7 @@ fn added_in(protocol: u8) -> Json {
         9 => {
             let records = MetaCommand::UseRecords(HistoryCursor { history: 5, last_id: 6 });
             json!({
-                "links": links(), "load": Layouts::new().with::<LoadSigns>().listed(), "commands": record_commands(),
+                "links": untyped_links(), "load": Layouts::new().with::<LoadSigns>().listed(), "commands": record_commands(),
                 "snapshot": snapshot([ClusterCommand::Admin(records), config_write()]),
             })
         }
@@ -288,7 +303,10 @@ fn added_in(protocol: u8) -> Json {
         11 => {
             json!({ "links": Layouts::new().with::<NodeMemory>().with::<FailoverRoom>().listed() })
         }
-        12 => json!({ "leases": leases::<LeaseMessage, LeaseContent, OfferOutcome>() }),
+        12 => json!({
+            "links": links(),
+            "leases": leases::<LeaseMessage, LeaseContent, OfferOutcome>(),
+        }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

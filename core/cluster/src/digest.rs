@@ -36,6 +36,13 @@ pub struct SlotDigests {
     pub slots: Vec<(Slot, ClaimDigest)>,
 }
 
+impl ClaimDigest {
+    /// The wrapping sum of the claims' hashes.
+    pub fn sum(self) -> u64 {
+        self.sum
+    }
+}
+
 impl AddAssign<&Publisher> for ClaimDigest {
     fn add_assign(&mut self, publisher: &Publisher) {
         self.count = self.count.wrapping_add(1);

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::digest::ClaimDigest;
+use crate::history::Cause;
 use rollcall_protocol::model::names::{DataInfoId, RegisterId, brief};
 use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_protocol::model::version::DatumVersion;
@@ -14,38 +16,6 @@ use rollcall_protocol::model::version::DatumVersion;
 /// The sender's id for a change. It is returned in `Done`, and identifies a resend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Token(pub u64);
-
-impl Token {
-    /// Marks a `Put` of a gRPC batch that does not repeat its unchanged instances. It may not use
-    /// their room.
-    pub const PARTIAL: u64 = 1 << 30;
-    /// Added in `Done` if a partial `Put` has changed nothing, and the owner lists all of that
-    /// connection's claims on the service. Release 0.6.0 never adds it.
-    pub const ALL_LISTED: u64 = 1 << 29;
-    /// With `ALL_LISTED`, these bits hold a checksum of those claims.
-    const CHECKSUM: u64 = Self::ALL_LISTED - (1 << 16);
-
-    /// Adds `ALL_LISTED` and the checksum of a connection's claims, unless the token needs those bits.
-    pub fn with_listed<'a>(self, claims: impl Iterator<Item = &'a Arc<Publisher>>) -> Self {
-        if self.has(Self::CHECKSUM) {
-            return self;
-        }
-        let sum = claims.map(|it| it.digest()).fold(0, u64::wrapping_add);
-        Self(self.0 | Self::ALL_LISTED | (sum & Self::CHECKSUM))
-    }
-
-    /// Returns the token without the marks of a batch.
-    pub fn without_batch_marks(self) -> Self {
-        let checksum = if self.has(Self::ALL_LISTED) { Self::CHECKSUM } else { 0 };
-        Self(self.0 & !(Self::PARTIAL | Self::ALL_LISTED | checksum))
-    }
-
-    /// Returns whether the token has a mark.
-    #[inline]
-    pub fn has(self, mark: u64) -> bool {
-        self.0 & mark != 0
-    }
-}
 
 /// A message from a session's home core to the shard that owns the dataInfoId.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -94,6 +64,17 @@ pub enum ToData {
         /// Returned in the response.
         token: Token,
     },
+    /// Replaces a connection's instances of a service. Resent under another token until `BatchDone`
+    /// arrives.
+    Batch {
+        /// The service.
+        #[serde(with = "brief")]
+        data_info_id: DataInfoId,
+        /// Returned in `BatchDone`.
+        token: Token,
+        /// How the instances differ from those that the owner has.
+        batch: Box<Batch>,
+    },
 }
 
 impl ToData {
@@ -102,6 +83,7 @@ impl ToData {
         match self {
             Self::Put { data_info_id, .. }
             | Self::Remove { data_info_id, .. }
+            | Self::Batch { data_info_id, .. }
             | Self::Interest { data_info_id, .. }
             | Self::Version { data_info_id, .. }
             | Self::NoInterest { data_info_id } => data_info_id,
@@ -126,6 +108,68 @@ pub struct Removal {
     pub may_return: bool,
     /// The session's remaining claim, if another of its connections has the same id.
     pub successor: Option<Arc<Publisher>>,
+}
+
+/// The changes of one gRPC call. The owner applies all of them in one step, or none.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Batch {
+    /// The connection.
+    pub holder: Holder,
+    /// The instances that are added or changed.
+    pub stored: Vec<Arc<Publisher>>,
+    /// The instances whose ids another connection of the session holds. They need room too, but the
+    /// session sends them later, if they outrank that connection.
+    pub reserved: Vec<Arc<Publisher>>,
+    /// The instances that leave. A `Remove` follows for each, and ends the claims of lost connections.
+    pub dropped: Vec<(RegisterId, Cause)>,
+    /// Whether the connection also keeps instances unchanged.
+    pub keeps_others: bool,
+}
+
+/// An owner's decision on a batch.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum BatchVerdict {
+    /// The owner has applied it.
+    Accepted {
+        /// The stored instances that a removal supersedes, each with the precedence of that removal.
+        hidden: Vec<(RegisterId, Precedence)>,
+        /// The digest of the connection's claims, if the batch keeps some or changes nothing, and no
+        /// other claim competes with them. Unless it matches, the session repeats what it keeps.
+        listed: Option<ClaimDigest>,
+    },
+    /// A limit is reached, and nothing has changed.
+    Refused(OwnerLimit),
+    /// The owner takes only single instances, and nothing has changed.
+    Unsupported,
+}
+
+/// What an owner has learned about a registration from a change.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ClaimReport {
+    /// The service.
+    #[serde(with = "brief")]
+    pub data_info_id: DataInfoId,
+    /// The registration.
+    pub register_id: RegisterId,
+    /// What has happened to it.
+    pub event: ClaimEvent,
+}
+
+/// The content of a [`ClaimReport`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClaimEvent {
+    /// The client has changed the session's claim with this precedence through another node. If this
+    /// is lost, the claim of a closed connection ends with its grace period.
+    Replaced(Precedence),
+    /// A version above that of the session's claim was removed.
+    Superseded {
+        /// The version of the session's claim.
+        version: i64,
+    },
+    /// The session's deregistration without a claim has found a lease. This precedes its `Done`.
+    LeaseFound,
+    /// After the session's deregistration without a claim, no session has one.
+    Gone,
 }
 
 /// Why an owner does not list a publisher.
@@ -212,9 +256,7 @@ pub enum ToSession {
         data_info_id: DataInfoId,
         /// The registration.
         register_id: RegisterId,
-        /// That of the session's claim at the owner. A later claim stays. It is `UNCLAIMED` if no session has one,
-        /// and the claim's departure if a higher version was removed. Its version is 0 if the client has only changed
-        /// the registration through another node. `LOWEST` precedes the `Done` of an unclaimed removal that has found a lease.
+        /// That of the session's claim at the owner. A later claim stays.
         precedence: Precedence,
     },
     /// The response to `Version`. The list with that version may follow later.
@@ -227,9 +269,26 @@ pub enum ToSession {
         /// A version that includes every confirmed change.
         version: DatumVersion,
     },
+    /// The response to `Batch`.
+    BatchDone {
+        /// The service.
+        #[serde(with = "brief")]
+        data_info_id: DataInfoId,
+        /// The token of the batch.
+        token: Token,
+        /// The owner's decision.
+        verdict: Box<BatchVerdict>,
+    },
+    /// News about a registration. It is never resent.
+    Report(Box<ClaimReport>),
 }
 
 impl ToSession {
+    /// Creates a [`Self::Report`].
+    pub fn report(data_info_id: DataInfoId, register_id: RegisterId, event: ClaimEvent) -> Self {
+        Self::Report(Box::new(ClaimReport { data_info_id, register_id, event }))
+    }
+
     /// Returns whether this is a change notice.
     pub fn is_notice(&self) -> bool {
         matches!(self, Self::Notice { .. })
@@ -239,9 +298,11 @@ impl ToSession {
     pub fn data_info_id(&self) -> Option<&DataInfoId> {
         match self {
             Self::Done { .. } => None,
+            Self::Report(report) => Some(&report.data_info_id),
             Self::Notice { data_info_id, .. }
             | Self::Snapshot { data_info_id, .. }
             | Self::Deregistered { data_info_id, .. }
+            | Self::BatchDone { data_info_id, .. }
             | Self::Version { data_info_id, .. }
             | Self::Unchanged { data_info_id, .. } => Some(data_info_id),
         }

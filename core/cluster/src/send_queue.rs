@@ -16,6 +16,7 @@ mod waiting;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::exchange::ToData;
 use crate::limits;
 use crate::peer_message::{PeerMessage, PeerPayload};
 use rollcall_protocol::machine::Instant;
@@ -43,8 +44,8 @@ pub struct SendQueue {
 struct Merging {
     /// The sequence number of the last message about each subject.
     last: BTreeMap<Subject, u64>,
-    /// No registration may move before this sequence number, because a resync or a digest there
-    /// describes the session's earlier state.
+    /// No registration may move before this sequence number, because a resync, a digest or a batch
+    /// there builds on the session's earlier state.
     barrier: u64,
     size: Size,
 }
@@ -188,8 +189,12 @@ impl SendQueue {
                     return;
                 }
             }
-            if matches!(waiting.message().content, PeerPayload::Resync(_) | PeerPayload::Digests(_))
-            {
+            if matches!(
+                waiting.message().content,
+                PeerPayload::Resync(_)
+                    | PeerPayload::Digests(_)
+                    | PeerPayload::ToData(ToData::Batch { .. })
+            ) {
                 merging.barrier = number;
             }
             merging.last.extend(subject.map(|it| (it, number)));

@@ -66,7 +66,9 @@ pub(super) fn check_room(
     service: &DataInfoId,
     publisher: &Publisher,
 ) -> Result<(), OwnerLimit> {
-    let Some(limit) = topology.exceeded_memory_limit(service, publisher, state.stored_bytes())
+    let (client, added_bytes) = (publisher.holder.node, publisher.pushed_bytes());
+    let Some(limit) =
+        topology.exceeded_memory_limit(service, client, added_bytes, state.stored_bytes())
     else {
         return Ok(());
     };

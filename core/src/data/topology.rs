@@ -3,8 +3,8 @@
 use crate::cluster::exchange::ToSession;
 use crate::cluster::replication::StreamPoint;
 use crate::cluster::slots::Slot;
-use crate::model::names::{DataInfoId, Incarnation, NodeCore, RegisterId};
-use crate::model::publisher::{Holder, Publisher};
+use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
+use crate::model::publisher::Holder;
 
 use super::Effect;
 use super::datum::Datum;
@@ -45,10 +45,20 @@ pub(super) trait Topology {
         !datum.has_recovered
     }
 
-    /// The memory limit of a node that has no room for this publisher, while this shard stores
-    /// `stored_bytes`. On a single node, the session has already checked that.
-    fn exceeded_memory_limit(&mut self, _: &DataInfoId, _: &Publisher, _: usize) -> Option<usize> {
+    /// The memory limit of a node that has no room for more bytes from a client of the given node, while
+    /// this shard stores `stored_bytes`. On a single node, the session has already checked that.
+    fn exceeded_memory_limit(
+        &mut self,
+        _: &DataInfoId,
+        _client: NodeId,
+        _added_bytes: usize,
+        _stored_bytes: usize,
+    ) -> Option<usize> {
         None
+    }
+
+    fn is_this_node(&self, _: NodeId) -> bool {
+        true
     }
 
     /// Where to reach the session of a claim, unless it is down. On a single node, that is the

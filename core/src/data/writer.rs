@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::{Denial, Removal, ToData, ToSession, Token};
+use crate::cluster::exchange::{Denial, Removal, ToData, ToSession};
 use crate::history::{Cause, HintKind, ListEvent};
 use crate::machine::Now;
 use crate::model::names::{DataInfoId, NodeCore, RegisterId};
@@ -85,10 +85,10 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
     ) {
         let slot = self.topology.slot_of(request.data_info_id());
         let (token, refused) = match request {
-            ToData::Put { data_info_id, publisher, token }
-                if publisher.holder.connect_id.is_gateway() && token.has(Token::PARTIAL) =>
-            {
-                batches::on_partial_put(self, now, data_info_id, publisher, token, out)
+            ToData::Batch { data_info_id, token, batch } => {
+                let verdict = Box::new(batches::on_batch(self, now, &data_info_id, *batch, out));
+                let done = ToSession::BatchDone { data_info_id, token, verdict };
+                return self.topology.send(slot, session, done, out);
             }
             // The check of a listed lease costs no replication and no journal record.
             ToData::Put { data_info_id, publisher, token }
@@ -165,7 +165,30 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         publisher: Arc<Publisher>,
         out: Option<&mut Vec<Effect>>,
     ) -> Option<Denial> {
-        let check_capacity = out.is_some();
+        self.store::<false>(now, data_info_id, publisher, out)
+    }
+
+    /// Like [`Self::put`], for an instance of a batch whose room has been checked.
+    pub(super) fn put_admitted(
+        &mut self,
+        now: Now,
+        data_info_id: DataInfoId,
+        publisher: Arc<Publisher>,
+        out: &mut Vec<Effect>,
+    ) -> Option<Denial> {
+        self.store::<true>(now, data_info_id, publisher, Some(out))
+    }
+
+    #[inline(always)]
+    fn store<const IS_ADMITTED: bool>(
+        &mut self,
+        now: Now,
+        data_info_id: DataInfoId,
+        publisher: Arc<Publisher>,
+        out: Option<&mut Vec<Effect>>,
+    ) -> Option<Denial> {
+        let is_resync = out.is_none();
+        let check_capacity = !is_resync && !IS_ADMITTED;
         if T::IS_CLUSTER
             && check_capacity
             && let Err(bound) =
@@ -179,7 +202,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         let cause = history.take_cause(now, HintKind::Update, &data_info_id, register_id);
         let mut tombstone = self.state.tombstones.find(&data_info_id, register_id);
         if T::IS_CLUSTER
-            && !check_capacity
+            && is_resync
             && let Some(removals) = &self.state.replayed_removals
         {
             let removed = removals.find(&data_info_id, register_id);
@@ -196,7 +219,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             return Some(Denial::NoRoom(bound));
         }
         let (change, refused) = self.state.sums.track(&data_info_id, datum, register_id, |datum| {
-            if T::IS_CLUSTER && !check_capacity {
+            if T::IS_CLUSTER && is_resync {
                 datum.put_resynced(Arc::clone(&publisher), tombstone)
             } else {
                 datum.put(Arc::clone(&publisher), tombstone)

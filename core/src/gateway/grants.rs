@@ -121,6 +121,16 @@ impl GrantTable {
             || self.entries.contains_key(&key_of(grant, id))
     }
 
+    /// Whether the table can take all these registrations.
+    pub(crate) fn has_room_for_all<'a>(
+        &self,
+        grant: &Grant,
+        ids: impl Iterator<Item = &'a RegisterId>,
+    ) -> bool {
+        let added = ids.filter(|id| !self.entries.contains_key(&key_of(grant, id))).count();
+        self.entries.len() + added <= 2 * limits::REGISTRATIONS_PER_CONNECTION_MAX
+    }
+
     /// Records request `number`, which registers `held` under the client's `id`. Returns the
     /// registration that it replaces, if the session knows that as a different one.
     pub fn insert(
@@ -218,17 +228,6 @@ impl GrantTable {
         }
     }
 
-    /// Puts a publisher under the grant of a call that keeps it. Returns false if it was removed.
-    pub(crate) fn renew(&mut self, grant: &Grant, id: &RegisterId) -> bool {
-        let key = key_of(grant, id);
-        let Some(entry) = self.entries.get_mut(&key) else {
-            return false;
-        };
-        entry.held.grant = grant.clone();
-        self.lost.remove(&(key.service, key.kind));
-        true
-    }
-
     /// The recorded text of a publisher.
     pub fn text(&self, grant: &Grant, id: &RegisterId) -> Option<&str> {
         self.entries.get(&key_of(grant, id)).map(|it| &*it.text)
@@ -304,6 +303,18 @@ impl GrantTable {
         let others: Vec<_> = others.cloned().collect();
         let remove = |key: GrantKey| Some((self.remove(&key)?, keep(&key.id)));
         others.into_iter().filter_map(remove).collect()
+    }
+
+    /// The publishers that [`Self::remove_others`] would remove.
+    pub(crate) fn others(
+        &self,
+        grant: &Grant,
+        keep: impl Fn(&RegisterId) -> bool,
+    ) -> impl Iterator<Item = (&HeldRegistration, bool)> {
+        self.publishers_of(grant.service()).filter_map(move |key| {
+            let is_kept = keep(&key.id);
+            (key.owner != grant.owner_tag() || !is_kept).then(|| (&self.entries[key].held, is_kept))
+        })
     }
 
     /// Whether the connection has a publisher of this service.

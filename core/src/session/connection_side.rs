@@ -330,6 +330,17 @@ impl ConnectionSide {
                 };
                 out.push(Effect::respond(origin, response));
             }
+            ToSocket::Answered { origin, outcome } => {
+                self.end_request(context, home, origin);
+                let response = self.on_answered(context, origin.connect_id, outcome);
+                out.push(Effect::respond(origin, response));
+            }
+            ToSocket::PublishersCounted { connect_id, change } => {
+                if let Some(index) = self.connections.find(connect_id) {
+                    let count = &mut self.connections.get_mut(index).publishers;
+                    *count = count.saturating_add_signed(change);
+                }
+            }
             ToSocket::Body { data_info_id, projection, versions, body } => {
                 let key = TopicKey { data_info_id, projection };
                 self.pushes.on_paced_body(now.monotonic, &key, versions, body);

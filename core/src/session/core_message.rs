@@ -11,7 +11,6 @@ use bytes::Bytes;
 use crate::gateway::Revocation;
 use crate::history::{Cause, CauseHint};
 use crate::machine::Instant;
-use crate::model::boxes::Boxes;
 use crate::model::clients::ClientSelector;
 use crate::model::closing::{CloseReason, SocketEndedBy};
 use crate::model::names::{ConnectId, DataInfoId, Name, RegisterId};
@@ -175,22 +174,28 @@ pub enum BarrierResult {
     Pinned(Box<PinnedList>),
 }
 
-/// The purpose of a registration in a gRPC batch that sends only its changed instances.
+/// A gRPC call that replaces its connection's instances of a service.
 #[derive(Debug)]
-pub enum BatchRole {
-    /// It changes nothing, and asks whether these instances of its connection, among them its own,
-    /// are confirmed and listed.
-    Check(Box<[(RegisterId, Boxes)]>),
-    /// It may not use the room of its connection's other instances.
-    Addition,
+pub struct BatchCall {
+    /// The request to answer.
+    pub origin: RequestOrigin,
+    /// The service.
+    pub data_info_id: DataInfoId,
+    /// All instances that the connection has afterwards.
+    pub instances: Vec<Arc<Publisher>>,
+    /// The connection's other instances, each with the cause of its removal.
+    pub dropped: Vec<(RegisterId, Cause)>,
 }
 
-impl BatchRole {
-    /// The version in the response to a check that has passed. The request has version 1.
-    pub const PASSED_VERSION: i64 = 2;
-    /// The version in the response to a part that has found no free room. That is no refusal yet,
-    /// because the whole batch is sent next.
-    pub const NO_ROOM_VERSION: i64 = -1;
+/// The results of requests that only gateway connections make.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GatewayOutcome {
+    /// The owner has the batch.
+    BatchStored,
+    /// The owner takes only single instances, and nothing has changed.
+    BatchUnsupported,
+    /// A deregistration without a claim has ended a lease that only the owner had.
+    LeaseEndedAtOwner,
 }
 
 /// A message to the home core. A request holds credit of this pair of cores until it is answered.
@@ -207,8 +212,8 @@ pub enum ToHome {
     },
     /// Like [`Self::Register`] if a lease is not listed. Otherwise only the credit is returned.
     CheckLease(RequestOrigin, DataInfoId, Arc<Publisher>),
-    /// Like [`Self::Register`], for a part of a batch.
-    BatchPart(RequestOrigin, DataInfoId, Arc<Publisher>, BatchRole),
+    /// A client replaces its instances of a service.
+    Batch(Box<BatchCall>),
     /// A client unregisters a publisher, whichever connection holds it.
     Unregister {
         /// The request to answer.
@@ -346,6 +351,20 @@ pub enum ToSocket {
         version: i64,
         /// The effect on the publisher count, or the refusal.
         outcome: Result<CountChange, Box<ServiceRefusal>>,
+    },
+    /// The result of a request of a gateway connection. Returns the request's credit.
+    Answered {
+        /// The request.
+        origin: RequestOrigin,
+        /// The result, or the refusal.
+        outcome: Result<GatewayOutcome, Box<ServiceRefusal>>,
+    },
+    /// A batch has changed the number of a connection's publishers.
+    PublishersCounted {
+        /// The connection.
+        connect_id: ConnectId,
+        /// The number of added publishers, less that of removed ones.
+        change: isize,
     },
     /// The latest body of a topic that the receiver watches.
     Body {

@@ -15,9 +15,28 @@ use crate::protocol::sofa::{
 
 use crate::auth::Permission;
 
-use super::core_message::BatchRole;
 use super::refusal::{RefusalReason, RefusedRegistration};
 use super::response::RegistrationKind;
+
+/// The instances of a gRPC call.
+#[derive(Debug)]
+pub struct BatchRequest {
+    /// All instances that the connection has afterwards.
+    pub instances: Vec<BatchInstance>,
+    /// The connection's other instances, each with the cause of its removal.
+    pub dropped: Vec<(RegisterId, Cause)>,
+}
+
+/// The fields in which the instances of a batch differ.
+#[derive(Debug)]
+pub struct BatchInstance {
+    /// The id, scoped to its owner.
+    pub register_id: RegisterId,
+    /// The zone, which may follow from the instance's cluster.
+    pub zone: Name,
+    /// The published text.
+    pub boxes: Boxes,
+}
 
 /// A client request.
 #[derive(Debug)]
@@ -31,10 +50,9 @@ pub enum ClientRequest {
     },
     /// Publishes a lease again if it is not listed. The request may get no response.
     CheckLease(RegistrationInfo, Boxes),
-    /// Publishes or checks an instance of a gRPC batch. The box keeps all requests small.
-    BatchPart(RegistrationInfo, Box<(Boxes, BatchRole)>),
+    /// Replaces the connection's instances of a service. Each instance has its own id and zone.
+    Batch(RegistrationInfo, Box<BatchRequest>),
     /// Withdraws this connection's claim on a registration id. Claims of other connections stay.
-    /// The response has a version only if a deregistration has ended a claim without a connection.
     Withdraw(RegistrationInfo, Cause),
     /// Like [`Self::Withdraw`], at the provider's own request.
     Deregister(RegistrationInfo),
@@ -219,7 +237,7 @@ impl ClientRequest {
         match self {
             Self::Publisher { info, .. }
             | Self::CheckLease(info, _)
-            | Self::BatchPart(info, _)
+            | Self::Batch(info, _)
             | Self::Withdraw(info, _)
             | Self::Deregister(info)
             | Self::Subscriber { info, .. }

@@ -10,6 +10,7 @@ use crate::protocol::sofa::{
 };
 use crate::stats::Stats;
 
+use super::core_message::GatewayOutcome;
 use super::refusal::RefusedRegistration;
 
 /// The framing and id of a request, which its response must repeat.
@@ -76,6 +77,8 @@ pub enum ClientResponse {
     },
     /// The registration was refused.
     Refused(Box<RefusedRegistration>),
+    /// A result that no Bolt request has.
+    Gateway(GatewayOutcome),
     /// The data centers whose lists the client may use.
     SyncConfig {
         /// The names that pushes carry, the local data center first.
@@ -151,6 +154,7 @@ impl ClientResponse {
                     sync_config_response::write_success(out, segments);
                 })
             }
+            Self::Gateway(_) => {}
             Self::Cancelled => write_result(reply_to, true, None, out),
             Self::CancelRejected(reason) => write_result(reply_to, false, Some(reason), out),
         }

@@ -5,6 +5,7 @@
 //! subscribers.
 
 mod arrivals;
+mod batches;
 mod centers;
 mod cluster;
 mod degraded;
@@ -68,9 +69,7 @@ impl ServiceHandler<'_> {
                 self.on_register(origin, data_info_id, publisher)
             }
             ToHome::CheckLease(origin, id, lease) => self.on_lease_check(origin, id, lease),
-            ToHome::BatchPart(origin, id, publisher, role) => {
-                self.on_batch_part(origin, id, publisher, role)
-            }
+            ToHome::Batch(call) => self.on_batch(*call),
             ToHome::Unregister { origin, data_info_id, register_id, precedence } => {
                 self.on_unregister(origin, data_info_id, register_id, precedence)
             }
@@ -122,6 +121,10 @@ impl ServiceHandler<'_> {
             ToSession::Deregistered { data_info_id, register_id, precedence } => {
                 return self.on_deregistered(&data_info_id, &register_id, precedence);
             }
+            ToSession::BatchDone { data_info_id, token, verdict } => {
+                return self.on_batch_done(&data_info_id, token, *verdict);
+            }
+            ToSession::Report(report) => return self.on_report(*report),
             ToSession::Notice { data_info_id, from, to, changes } => {
                 if changes.is_empty()
                     && side.is_renewal_selective(now, &data_info_id)
@@ -321,6 +324,7 @@ impl ServiceHandler<'_> {
         if let Some(resynced) = self.cluster().map(|mut it| it.handle_timeout()) {
             self.repeat_requests(&resynced);
         }
+        self.handle_overdue_batches();
         let side = &mut *self.side;
         let is_degraded = |id: &DataInfoId| side.degraded.slots.contains(id);
         let resend_after =
@@ -442,13 +446,16 @@ impl ServiceHandler<'_> {
         }
         side.registrations.resend_unconfirmed(is_selected, &mut side.registration_actions);
         self.perform_registration_actions();
+        for message in self.side.registrations.batches.resend(is_selected) {
+            self.send_to_owner(message);
+        }
     }
 
     fn perform_registration_actions(&mut self) {
         let mut actions = std::mem::take(&mut self.side.registration_actions);
         for action in actions.drain(..) {
             match action {
-                registrations::RegistrationAction::ToOwner(message) => self.send_change(message),
+                registrations::RegistrationAction::ToOwner(message) => self.send_to_owner(message),
                 registrations::RegistrationAction::Cause(id, hint) => self.send_cause(&id, hint),
                 registrations::RegistrationAction::ReturnCredit { core, credit } => {
                     self.side.owe_credit(core, credit);
@@ -485,6 +492,9 @@ impl ServiceHandler<'_> {
         if self.side.degraded.slots.contains(message.data_info_id()) {
             // The message is still sent, because the owner may be able to store it.
             self.side.degraded.on_request(&message, &mut self.side.registrations);
+        }
+        if self.side.registrations.batches.holds_back(&message) {
+            return;
         }
         match self.cluster() {
             Some(mut cluster) => cluster.send_to_owner(message),

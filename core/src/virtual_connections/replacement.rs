@@ -1,95 +1,57 @@
-//! The order in which a gRPC call that involves several instances publishes them.
+//! Publishes a batch instance by instance, for an owner that does not take it whole (see
+//! [`crate::older_peers`]).
 //!
-//! An owner decides on each instance separately, so a refused call must be undone, and that must need
-//! no room. Instances that are new or grow therefore go first, and those that shrink go last.
+//! That owner decides on each instance separately, so a refused call must be undone, and that must need
+//! no room. Instances that are new or grow therefore go first, and those that shrink go last. The old
+//! instances are withdrawn only when all new ones are stored.
 //!
 //! An instance may use the room of all that its call has not published yet (see
 //! [`crate::model::replacement`]). So a call that grows as a whole first repeats the instances that
 //! it keeps, which leaves it only the room of those that it drops.
-//!
-//! A call with unchanged instances starts with a check. If the session has them all confirmed and the
-//! owner lists them, only the others are published. Any other answer means that all are published.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use smallvec::SmallVec;
-
 use crate::gateway::{Grant, GrantTable};
+use crate::history::Cause;
 use crate::limits;
 use crate::model::names::RegisterId;
 use crate::model::publisher::OVERHEAD_BYTES;
 use crate::protocol::list_size::ListScale;
 
-/// The distinct instances of a call with their texts, ordered by id.
-pub(super) type InstanceTexts = SmallVec<[(RegisterId, String); 1]>;
+use super::writes::InstanceTexts;
+use super::{GatewayHost, GatewayTable};
+
 /// Instances that are published together, with their texts.
 type Step = Vec<(RegisterId, String)>;
 
-/// How far a call has got.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ReplacementStage {
-    /// Nothing has been sent.
-    New,
-    /// The check of the unchanged instances has been sent, and has not passed.
-    Checking,
-    /// That check has passed.
-    Passed,
-    /// The call grows and has not repeated what it keeps, so its steps may use only free room.
-    Adding,
-    /// The steps may use the room of the old instances.
-    Replacing,
-}
-
 /// The remaining work of a call.
 pub(super) struct Replacement {
-    pub(super) stage: ReplacementStage,
     /// Each step starts when the session has stored the one before it.
-    pub(super) steps: VecDeque<Step>,
+    steps: VecDeque<Step>,
     /// The instances of the call, each with its text before the call if it had one.
-    pub(super) previous: BTreeMap<RegisterId, Option<String>>,
-    texts: Step,
+    previous: BTreeMap<RegisterId, Option<String>>,
 }
 
 impl Replacement {
+    /// Plans the steps that lead from what the connection holds to the call's instances.
     pub(super) fn new(held: &GrantTable, grant: &Grant, texts: InstanceTexts) -> Self {
-        let previous: BTreeMap<_, _> = texts
-            .iter()
-            .map(|(name, _)| (name.clone(), held.text(grant, name).map(str::to_owned)))
-            .collect();
-        Self {
-            stage: ReplacementStage::New,
-            steps: VecDeque::new(),
-            previous,
-            texts: texts.into_vec(),
-        }
-    }
-
-    /// The instances that had the same text before the call.
-    pub(super) fn unchanged(&self) -> impl Iterator<Item = &(RegisterId, String)> {
-        let pairs = self.texts.iter().zip(self.previous.values());
-        pairs.filter(|(new, old)| old.as_deref() == Some(new.1.as_str())).map(|(new, _)| new)
-    }
-
-    /// Sets the steps that lead from what the connection holds to the call's instances.
-    pub(super) fn plan(&mut self, held: &GrantTable, grant: &Grant) {
-        let has_passed = self.stage == ReplacementStage::Passed;
         let scale = ListScale::new(grant.service());
         let before = Footprint::of(scale, held.texts_of(grant.service()));
         let is_larger = before.instances > 0
-            && Footprint::of(scale, self.texts.iter().map(|it| it.1.as_str())).exceeds(&before);
-        let repeats_kept = is_larger && !has_passed;
+            && Footprint::of(scale, texts.iter().map(|it| it.1.as_str())).exceeds(&before);
         let grows = |old: &str, new: &str| {
             old != new && Footprint::of(scale, [new]).exceeds(&Footprint::of(scale, [old]))
         };
         let (mut repeated, mut growing, mut others) = (Step::new(), Step::new(), Step::new());
-        for instance in &self.texts {
-            let (name, text) = (&instance.0, instance.1.as_str());
-            let old = held.text(grant, name);
-            repeated.extend(old.filter(|_| repeats_kept).map(|it| (name.clone(), it.to_owned())));
+        let mut previous = BTreeMap::new();
+        for (name, text) in texts {
+            let old = held.text(grant, &name);
+            previous.insert(name.clone(), old.map(str::to_owned));
+            repeated.extend(old.filter(|_| is_larger).map(|it| (name.clone(), it.to_owned())));
             match old {
-                Some(old) if (repeats_kept || has_passed) && old == text => {}
-                Some(old) if !grows(old, text) => others.push(instance.clone()),
-                _ => growing.push(instance.clone()),
+                Some(old) if is_larger && old == text => {}
+                Some(old) if !grows(old, &text) => others.push((name, text)),
+                _ => growing.push((name, text)),
             }
         }
         let mut steps = VecDeque::new();
@@ -101,12 +63,40 @@ impl Replacement {
                 );
             }
         }
-        self.steps = steps;
-        self.stage = if is_larger && has_passed {
-            ReplacementStage::Adding
-        } else {
-            ReplacementStage::Replacing
-        };
+        Self { steps, previous }
+    }
+}
+
+impl<H: GatewayHost> GatewayTable<H> {
+    /// Takes the next step of a replacement whose requests are all answered.
+    pub(super) fn advance(&mut self, key: usize, mut replacement: Replacement) {
+        let call = &self.writes.calls[key];
+        if call.is_refused() {
+            return self.undo(key, replacement);
+        }
+        if replacement.steps.is_empty() {
+            return self.withdraw_others(key, |name| replacement.previous.contains_key(name));
+        }
+        // After a timeout, each further step would wait as long.
+        let count = if call.outcome.is_ok() { 1 } else { replacement.steps.len() };
+        self.publish_parts(key, replacement.steps.drain(..count).flatten());
+        self.writes.calls[key].replacement = Some(replacement);
+    }
+
+    /// Removes or restores the instances that a refused call has stored.
+    fn undo(&mut self, key: usize, replacement: Replacement) {
+        let (id, grant) = (self.writes.calls[key].id, self.writes.calls[key].grant.clone());
+        for (name, previous) in replacement.previous {
+            let stored = self.connections.get(id).and_then(|it| it.grants.text(&grant, &name));
+            if stored == previous.as_deref() {
+                continue;
+            }
+            if let Some(text) = previous {
+                self.publish_parts(key, [(name, text)]);
+            } else if let Some(request) = self.remove(id, &grant, &name, Cause::Refused) {
+                self.add_part(id, key, Ok(request), None);
+            }
+        }
     }
 }
 

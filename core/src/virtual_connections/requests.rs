@@ -10,11 +10,12 @@ use crate::limits::{self, ClientTimes};
 use crate::model::boxes::Boxes;
 use crate::model::lifetime::Lifetime;
 use crate::model::names::{ClientClass, ConnectId, DataInfoId, Name, RegisterId};
-use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, BatchRole};
+use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, GatewayOutcome};
 use crate::session::request::{ClientRequest, RegistrationInfo};
 use crate::session::response::{ClientResponse, ReplyTo};
 use crate::session::{Event, RefusalReason};
 
+use super::batches::SentBatch;
 use super::writes::Publication;
 use super::{GatewayHost, GatewayTable, Reply};
 
@@ -29,6 +30,8 @@ pub(super) enum Pending<C> {
     Call(C, Reply),
     /// A part of a write call. A publication that comes with it may be repeated once.
     Write(usize, Option<Publication>),
+    /// A write call that involves several instances.
+    Batch(Box<SentBatch>),
     /// The lease machine's publish with this number.
     Lease(u64),
     /// The responses to the deregistration of a lease.
@@ -63,17 +66,12 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 
     pub(super) fn on_response(&mut self, id: ConnectId, number: u32, response: ClientResponse) {
-        let has_ended_claim = matches!(response, ClientResponse::Registered { version: 1.., .. });
-        let has_passed = matches!(
-            response,
-            ClientResponse::Registered { version: BatchRole::PASSED_VERSION, .. }
-        );
+        let special = match response {
+            ClientResponse::Gateway(outcome) => Some(outcome),
+            _ => None,
+        };
         let outcome = match response {
             ClientResponse::Refused(refused) => Err(refused.refusal),
-            // No client gets this reason, because the call is planned again.
-            ClientResponse::Registered { version: BatchRole::NO_ROOM_VERSION, .. } => {
-                Err(RefusalReason::TooManyRegistrations)
-            }
             _ => Ok(()),
         };
         let pending = self.pending.remove(&number);
@@ -92,10 +90,14 @@ impl<H: GatewayHost> GatewayTable<H> {
             }
         }
         match pending {
-            Some(Pending::HomelessLeaseEnd(call)) if has_ended_claim => {
+            Some(Pending::HomelessLeaseEnd(call))
+                if special == Some(GatewayOutcome::LeaseEndedAtOwner) =>
+            {
                 self.respond(call, Ok(Reply::Lease(LeaseReply::Ended)))
             }
-            Some(Pending::Write(call, None)) if has_passed => self.on_check_passed(call),
+            Some(Pending::Batch(batch)) if special == Some(GatewayOutcome::BatchUnsupported) => {
+                self.on_batch_unsupported(number, *batch)
+            }
             Some(pending) => self.complete(id, number, pending, outcome),
             None => self.on_subscribed(number, outcome),
         }
@@ -129,6 +131,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             Pending::Write(call, publication) => {
                 self.on_written(id, number, call, publication, outcome)
             }
+            Pending::Batch(batch) => self.on_batch_answered(number, *batch, outcome),
             Pending::Lease(publish) => self.on_lease_published(id, publish, outcome),
             Pending::LeaseEnd(responses) => self.perform_lease_effects(responses),
             Pending::HomelessLeaseEnd(call) => self.complete(
@@ -161,17 +164,12 @@ impl<H: GatewayHost> GatewayTable<H> {
         id: ConnectId,
         publication: &Publication,
         timestamp: i64,
-        is_addition: bool,
     ) -> Submitted {
         let Publication { grant, name, text } = publication;
         let (number, held) = (self.next_number(), HeldRegistration::publisher(grant, name));
         self.register_with(id, number, name, held, GrantTable::insert_untracked, |info| {
             let (info, boxes) = (RegistrationInfo { timestamp, ..info }, Boxes::from_text(text));
-            if is_addition {
-                ClientRequest::BatchPart(info, Box::new((boxes, BatchRole::Addition)))
-            } else {
-                ClientRequest::Publisher { info, boxes: Some(boxes) }
-            }
+            ClientRequest::Publisher { info, boxes: Some(boxes) }
         })
     }
 
@@ -314,6 +312,14 @@ impl<H: GatewayHost> GatewayTable<H> {
         Ok(number)
     }
 
+    #[inline]
+    pub(super) fn zone_of(&mut self, register_id: &RegisterId) -> Name {
+        match self.options.visibility.zone_of(register_id) {
+            Some(zone) => self.names.intern(zone),
+            None => Name::clone(&self.options.zone),
+        }
+    }
+
     /// Queues request `number` for the session.
     pub(super) fn submit(
         &mut self,
@@ -323,16 +329,15 @@ impl<H: GatewayHost> GatewayTable<H> {
         register_id: RegisterId,
         request: impl FnOnce(RegistrationInfo) -> ClientRequest,
     ) -> Submitted {
+        let zone = self.zone_of(&register_id);
         let connection = self.connections.open_mut(connect_id).ok_or_else(|| guarded(closed()))?;
-        let zone = self.options.visibility.zone_of(&register_id);
-        let zone = zone.map(|zone| self.names.intern(zone));
         let request = request(RegistrationInfo {
             data_info_id: service.clone(),
             register_id,
             // These protocols have no versions. The last write wins, from whichever connection.
             version: 1,
             timestamp: self.condition.date_request(self.now, connection.predates_stall),
-            zone: zone.unwrap_or_else(|| Name::clone(&self.options.zone)),
+            zone,
             app: Name::clone(&connection.app),
             lifetime: match connect_id.client_class() {
                 ClientClass::SlowGrpc => Lifetime::SlowClient(ClientTimes::SLOW_GRPC.grace.into()),
@@ -346,7 +351,11 @@ impl<H: GatewayHost> GatewayTable<H> {
 }
 
 /// Checks the lengths of the names in a registration, other than those of its service.
-fn check_names(app: &str, id: &RegisterId, held: &HeldRegistration) -> Result<(), Refusal> {
+pub(super) fn check_names(
+    app: &str,
+    id: &RegisterId,
+    held: &HeldRegistration,
+) -> Result<(), Refusal> {
     if held.grant.is_unowned() {
         return Ok(());
     }

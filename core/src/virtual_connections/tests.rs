@@ -209,7 +209,7 @@ fn a_query_gets_no_push_and_a_poll_only_the_later_lists() {
     assert_eq!(node.run(100), ["poll [x]", "query [x]"]);
 
     node.table.set_instances(id, &grant(Permission::Publish, "a"), &[instance("y")], "set");
-    assert_eq!(node.run(100), ["push [xy]", "push [y]", "set Done"]);
+    assert_eq!(node.run(100), ["push [y]", "set Done"]);
 }
 
 #[test]

@@ -1,26 +1,23 @@
 //! The registrations of gRPC clients. Each replaces all of the connection's instances of its service.
 //!
-//! A refused call changes nothing. The session ensures that for a single instance, so such calls may
-//! overlap. A call that involves several is a [`Replacement`]. It runs alone among its connection's
-//! calls for that service, and withdraws the old instances only when all new ones are stored.
+//! A refused call changes nothing. Calls with a single instance may overlap. A call that involves
+//! several is a [batch](super::batches), and runs alone among its connection's calls for that service.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use slab::Slab;
+use smallvec::SmallVec;
 
-use crate::auth::Permission;
 use crate::gateway::{Grant, GrantTable, Refusal, RefusalKind, check_name};
 use crate::history::Cause;
 use crate::limits;
-use crate::model::boxes::Boxes;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::protocol::nacos::{Instance, register_id, repeated_register_id};
 use crate::session::RefusalReason;
-use crate::session::core_message::BatchRole;
-use crate::session::request::ClientRequest;
 use crate::support::tables::{Seed, SeededMap};
 
-use super::replacement::{InstanceTexts, Replacement, ReplacementStage};
+use super::batches::BatchAttempt;
+use super::replacement::Replacement;
 use super::requests::{Outcome, Pending, Submitted, closed, guarded};
 use super::{GatewayHost, GatewayTable, Reply};
 
@@ -29,6 +26,9 @@ use super::{GatewayHost, GatewayTable, Reply};
 const INSTANCE_BYTES_MAX: usize = limits::JOURNAL_RECORD_BYTES_MAX - limits::FRAME_BYTES_MAX;
 /// Holds most encoded instances without growing, apart from the text of their metadata.
 const INSTANCE_CAPACITY: usize = 128;
+
+/// The distinct instances of a call with their texts, ordered by id.
+pub(super) type InstanceTexts = SmallVec<[(RegisterId, String); 1]>;
 
 /// An instance as it is published.
 #[derive(Clone)]
@@ -40,7 +40,7 @@ pub(super) struct Publication {
 
 /// The calls whose requests the session has yet to answer.
 pub(super) struct WriteCalls<C> {
-    calls: Slab<WriteCall<C>>,
+    pub(super) calls: Slab<WriteCall<C>>,
     /// The instances of those that have several or had to wait. The limit on calls bounds the others.
     batched: usize,
     queues: SeededMap<(ConnectId, DataInfoId), WriteQueue>,
@@ -56,17 +56,17 @@ impl<C> WriteCalls<C> {
 #[derive(Default)]
 struct WriteQueue {
     running: usize,
-    has_replacement: bool,
+    has_batch: bool,
     waiting: VecDeque<(usize, InstanceWrite)>,
 }
 
 impl WriteQueue {
     /// Counts a call as running, unless it has to wait for those that are.
-    fn try_enter(&mut self, is_replacement: bool) -> bool {
-        let may_run = self.running == 0 || !(is_replacement || self.has_replacement);
+    fn try_enter(&mut self, is_batch: bool) -> bool {
+        let may_run = self.running == 0 || !(is_batch || self.has_batch);
         if may_run {
             self.running += 1;
-            self.has_replacement = is_replacement;
+            self.has_batch = is_batch;
         }
         may_run
     }
@@ -80,38 +80,39 @@ struct InstanceWrite {
 }
 
 impl InstanceWrite {
-    fn is_replacement(&self, held: Option<&GrantTable>, grant: &Grant) -> bool {
+    fn is_batch(&self, held: Option<&GrantTable>, grant: &Grant) -> bool {
         let first = self.texts.first().map(|it| &it.0).zip(held);
         first.is_some_and(|(name, held)| self.texts.len() > 1 || held.has_others(grant, name))
     }
 }
 
-struct WriteCall<C> {
+pub(super) struct WriteCall<C> {
     call: C,
-    id: ConnectId,
-    grant: Grant,
+    pub(super) id: ConnectId,
+    pub(super) grant: Grant,
     /// The timestamp of all its instances.
-    timestamp: i64,
+    pub(super) timestamp: i64,
     /// Its unanswered requests, and one more while it is sending.
-    unanswered: usize,
+    pub(super) unanswered: usize,
     batched: usize,
     /// The first refusal, or else a timeout.
-    outcome: Outcome,
-    replacement: Option<Replacement>,
+    pub(super) outcome: Outcome,
+    /// The remaining steps of a batch that its owner does not take whole.
+    pub(super) replacement: Option<Replacement>,
     /// Earlier calls that lost against a removal, and whose instance this call publishes in their place.
     replaced: Vec<usize>,
 }
 
 impl<C> WriteCall<C> {
     /// A timeout is no refusal, because the session keeps the registration.
-    fn is_refused(&self) -> bool {
+    pub(super) fn is_refused(&self) -> bool {
         !matches!(self.outcome, Ok(()) | Err(RefusalReason::Unconfirmed))
     }
 }
 
 impl<H: GatewayHost> GatewayTable<H> {
-    /// Replaces a connection's instances of the grant's service. New ones are stored before old
-    /// ones are removed, so subscribers never see a shorter list in between.
+    /// Replaces a connection's instances of the grant's service. Subscribers never see a shorter
+    /// list in between.
     pub fn set_instances(
         &mut self,
         id: ConnectId,
@@ -133,8 +134,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 
     fn write(&mut self, id: ConnectId, grant: &Grant, write: InstanceWrite, call: H::Call) {
-        let is_replacement =
-            write.is_replacement(self.connections.get(id).map(|it| &it.grants), grant);
+        let is_batch = write.is_batch(self.connections.get(id).map(|it| &it.grants), grant);
         let WriteCalls { calls, batched: total, queues } = &mut self.writes;
         let instances = write.texts.len().max(1);
         let has_room = *total + instances <= limits::NACOS_BATCHED_INSTANCES_MAX;
@@ -142,7 +142,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             return self.respond(call, Err(too_many_batches()));
         }
         let queue = queues.entry((id, grant.service().clone())).or_default();
-        let waits = !(queue.waiting.is_empty() && queue.try_enter(is_replacement));
+        let waits = !(queue.waiting.is_empty() && queue.try_enter(is_batch));
         if waits && !has_room {
             return self.respond(call, Err(too_many_batches()));
         }
@@ -163,22 +163,21 @@ impl<H: GatewayHost> GatewayTable<H> {
             // Bounded by `NACOS_BATCHED_INSTANCES_MAX`.
             return queue.waiting.push_back((key, write));
         }
-        let outcome = self.start_write(key, write, is_replacement);
+        let outcome = self.start_write(key, write, is_batch);
         self.end_part(key, outcome);
     }
 
-    fn start_write(&mut self, key: usize, write: InstanceWrite, is_replacement: bool) -> Outcome {
+    fn start_write(&mut self, key: usize, write: InstanceWrite, is_batch: bool) -> Outcome {
+        if is_batch {
+            return self.send_batch(key, write.texts, BatchAttempt::First);
+        }
         let call = &mut self.writes.calls[key];
         let (id, grant) = (call.id, call.grant.clone());
         let connection = self.connections.open_mut(id).ok_or_else(|| guarded(closed()))?;
         call.timestamp = self.condition.date_request(self.now, connection.predates_stall);
-        // The timestamp distinguishes the new instances from the old ones.
-        call.timestamp += i64::from(is_replacement && call.timestamp == connection.write_timestamp);
         connection.write_timestamp = call.timestamp;
-        if is_replacement {
-            call.replacement = Some(Replacement::new(&connection.grants, &grant, write.texts));
-        } else if !write.texts.is_empty() {
-            self.publish_parts(key, write.texts, false);
+        if !write.texts.is_empty() {
+            self.publish_parts(key, write.texts);
         } else if connection.grants.publishes(grant.service()) {
             self.withdraw_others(key, |_| false);
         } else if let Some(name) = write.deregistered {
@@ -188,121 +187,27 @@ impl<H: GatewayHost> GatewayTable<H> {
         Ok(())
     }
 
-    /// Takes the next step of a replacement whose requests are all answered.
-    fn advance(&mut self, key: usize, mut replacement: Replacement) {
-        if replacement.stage == ReplacementStage::New && self.send_check(key, &replacement) {
-            replacement.stage = ReplacementStage::Checking;
-            self.writes.calls[key].replacement = Some(replacement);
-            return;
-        }
-        self.plan_if_due(key, &mut replacement);
-        let call = &self.writes.calls[key];
-        if call.is_refused() {
-            return self.undo(key, replacement);
-        }
-        if replacement.steps.is_empty() {
-            return self.withdraw_others(key, |name| replacement.previous.contains_key(name));
-        }
-        // After a timeout, each further step would wait as long.
-        let count = if call.outcome.is_ok() { 1 } else { replacement.steps.len() };
-        let is_addition = replacement.stage == ReplacementStage::Adding;
-        self.publish_parts(key, replacement.steps.drain(..count).flatten(), is_addition);
-        self.writes.calls[key].replacement = Some(replacement);
-    }
-
-    /// Asks whether the unchanged instances of a call are listed. Returns false if it has none.
-    fn send_check(&mut self, key: usize, replacement: &Replacement) -> bool {
-        let (id, grant) = (self.writes.calls[key].id, self.writes.calls[key].grant.clone());
-        let unchanged: Box<[_]> = replacement
-            .unchanged()
-            .map(|(name, text)| (grant.scope(name), Boxes::from_text(text)))
-            .collect();
-        let Some((name, boxes)) = unchanged.first().cloned() else {
-            return false;
-        };
-        let number = self.next_number();
-        let request = self.submit(id, number, grant.service(), name, |info| {
-            ClientRequest::BatchPart(info, Box::new((boxes, BatchRole::Check(unchanged))))
-        });
-        self.add_part(id, key, request, None);
-        true
-    }
-
-    /// Lets a call skip its unchanged instances, if its grant still allows them.
-    pub(super) fn on_check_passed(&mut self, key: usize) {
-        let call = &mut self.writes.calls[key];
-        let grant = &call.grant;
-        if let Some(replacement) = &mut call.replacement
-            && replacement.stage == ReplacementStage::Checking
-            && let Some(connection) = self.connections.open_mut(call.id)
-            && self.options.guard.check(grant, Permission::Publish).is_ok()
-        {
-            let are_held = replacement.unchanged().all(|it| connection.grants.renew(grant, &it.0));
-            if are_held {
-                replacement.stage = ReplacementStage::Passed;
-            }
-        }
-        self.end_part(key, Ok(()));
-    }
-
-    /// Plans the steps after the check, and again for the whole batch if the free room is not enough.
-    fn plan_if_due(&mut self, key: usize, replacement: &mut Replacement) {
-        let call = &mut self.writes.calls[key];
-        let is_due = match replacement.stage {
-            ReplacementStage::New | ReplacementStage::Checking | ReplacementStage::Passed => true,
-            ReplacementStage::Adding => call.is_refused(),
-            ReplacementStage::Replacing => false,
-        };
-        if !is_due {
-            return;
-        }
-        if call.is_refused() {
-            call.outcome = Ok(());
-        }
-        match self.connections.get(call.id) {
-            Some(connection) => replacement.plan(&connection.grants, &call.grant),
-            None => call.outcome = Err(guarded(closed())),
-        }
-    }
-
-    /// Removes or restores the instances that a refused call has stored.
-    fn undo(&mut self, key: usize, replacement: Replacement) {
-        let (id, grant) = (self.writes.calls[key].id, self.writes.calls[key].grant.clone());
-        for (name, previous) in replacement.previous {
-            let stored = self.connections.get(id).and_then(|it| it.grants.text(&grant, &name));
-            if stored == previous.as_deref() {
-                continue;
-            }
-            if let Some(text) = previous {
-                self.publish_parts(key, [(name, text)], false);
-            } else if let Some(request) = self.remove(id, &grant, &name, Cause::Refused) {
-                self.add_part(id, key, Ok(request), None);
-            }
-        }
-    }
-
-    fn publish_parts(
+    pub(super) fn publish_parts(
         &mut self,
         key: usize,
         texts: impl IntoIterator<Item = (RegisterId, String)>,
-        is_addition: bool,
     ) {
         for (name, text) in texts {
             let WriteCall { id, timestamp, ref grant, .. } = self.writes.calls[key];
             let publication = Publication { grant: grant.clone(), name, text };
-            let request = self.publish_part(id, &publication, timestamp, is_addition);
+            let request = self.publish_part(id, &publication, timestamp);
             self.add_part(id, key, request, Some(publication));
         }
     }
 
     /// Withdraws the instances that a call does not keep. Those of a closed connection end with it.
-    fn withdraw_others(&mut self, key: usize, keep: impl Fn(&RegisterId) -> bool) {
+    pub(super) fn withdraw_others(&mut self, key: usize, keep: impl Fn(&RegisterId) -> bool) {
         let call = &self.writes.calls[key];
         let (id, has_timed_out) = (call.id, call.outcome.is_err());
         let others =
             self.connections.open_mut(id).map(|it| it.grants.remove_others(&call.grant, keep));
         for (held, has_moved) in others.into_iter().flatten() {
-            let cause = if has_moved { Cause::Replaced } else { Cause::Deregistered };
+            let cause = cause_of_removal(has_moved);
             let request = self.withdraw(id, held, cause);
             if !has_timed_out {
                 self.add_part(id, key, request, None);
@@ -310,7 +215,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         }
     }
 
-    fn add_part(
+    pub(super) fn add_part(
         &mut self,
         id: ConnectId,
         call: usize,
@@ -363,7 +268,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 
     /// Continues or answers the call if this was its last part, and then the calls that wait for it.
-    fn end_part(&mut self, key: usize, outcome: Outcome) {
+    pub(super) fn end_part(&mut self, key: usize, outcome: Outcome) {
         let (mut next, mut ended) = (Some((key, outcome)), Vec::new());
         while let Some((key, outcome)) = next.take().or_else(|| ended.pop()) {
             let call = &mut self.writes.calls[key];
@@ -394,14 +299,14 @@ impl<H: GatewayHost> GatewayTable<H> {
         queue.running -= 1;
         while let Some((key, write)) = queue.waiting.pop_front() {
             let held = self.connections.get(id).map(|it| &it.grants);
-            let is_replacement = write.is_replacement(held, &self.writes.calls[key].grant);
+            let is_batch = write.is_batch(held, &self.writes.calls[key].grant);
             if has_timed_out && !queue.waiting.is_empty() {
                 // A client retries faster than its calls time out, and its last call overrides the others.
                 let skipped = self.writes.calls.remove(key);
                 self.writes.batched -= skipped.batched;
                 self.respond(skipped.call, Err(RefusalReason::Unconfirmed.into()));
-            } else if queue.try_enter(is_replacement) {
-                ended.push((key, self.start_write(key, write, is_replacement)));
+            } else if queue.try_enter(is_batch) {
+                ended.push((key, self.start_write(key, write, is_batch)));
             } else {
                 // Bounded by `NACOS_BATCHED_INSTANCES_MAX`, as before it was taken out.
                 queue.waiting.push_front((key, write));
@@ -412,6 +317,11 @@ impl<H: GatewayHost> GatewayTable<H> {
             self.writes.queues.insert(queue_key, queue);
         }
     }
+}
+
+/// An instance `has_moved` if the call registers it under another key.
+pub(super) fn cause_of_removal(has_moved: bool) -> Cause {
+    if has_moved { Cause::Replaced } else { Cause::Deregistered }
 }
 
 fn too_many_batches() -> Refusal {

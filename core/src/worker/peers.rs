@@ -47,7 +47,31 @@ impl PeerDriver {
     pub(super) fn send(&mut self, host: &mut impl WorkerHost) {
         let now = turn_time(host);
         self.batches.exchange(now, &mut host.engine_mut().output.peers);
+        if host.engine().output.peers.iter().any(|(_, message)| older_peers::is_typed(message)) {
+            self.translate_for_older_peers(host);
+        }
         host.send_to_peers();
+    }
+
+    #[cold]
+    fn translate_for_older_peers(&mut self, host: &mut impl WorkerHost) {
+        let mut messages = std::mem::take(&mut host.engine_mut().output.peers);
+        let mut responses = Vec::new();
+        messages.retain_mut(|(node, message)| {
+            if older_peers::is_typed(message)
+                && let Some(..older_peers::TYPED_PROTOCOL) = host.link_protocol(*node)
+                && let Some(response) = older_peers::translate_sent(message)
+            {
+                responses.push(PeerArrival::Message(*node, Box::new(response)));
+                return false;
+            }
+            true
+        });
+        host.engine_mut().output.peers = messages;
+        if !responses.is_empty() {
+            let earlier = self.unhandled.take().into_iter().flatten();
+            self.unhandled = Some(Vec::from_iter(earlier.chain(responses)).into_iter());
+        }
     }
 
     /// Holds back no message any more, because the core is about to exit.
@@ -150,7 +174,10 @@ impl PeerDriver {
         true
     }
 
-    fn on_arrival(&self, host: &mut impl WorkerHost, arrival: PeerArrival) {
+    fn on_arrival(&self, host: &mut impl WorkerHost, mut arrival: PeerArrival) {
+        if let PeerArrival::Message(_, message) = &mut arrival {
+            older_peers::translate_received(message);
+        }
         match arrival {
             // An outgoing link carries only this core's messages, so the other cores need no
             // notice.

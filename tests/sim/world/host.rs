@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::admission::{AdmissionControl, AdmissionDecision};
-use rollcall_core::cluster::link::ProtocolRange;
 use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::gateway::BoltPrincipals;
 use rollcall_core::gateway::config_store::ConfigListeners;
@@ -294,7 +293,7 @@ impl NodeIo for SimHost<'_> {
     }
 
     fn link_protocol(&self, _: NodeId) -> Option<u8> {
-        Some(ProtocolRange::SUPPORTED.highest)
+        Some(self.world.link_protocol)
     }
 
     fn send_lease(&mut self, node: NodeId, message: &LeaseMessage) -> bool {

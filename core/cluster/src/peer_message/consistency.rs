@@ -63,6 +63,10 @@ fn is_request_valid(message: &ToData) -> bool {
             let successor = removal.successor.as_deref();
             successor.is_none_or(|it| is_claim_on(data_info_id, register_id, it))
         }
+        ToData::Batch { data_info_id, batch, .. } => {
+            let mut instances = batch.stored.iter().chain(&batch.reserved);
+            instances.all(|it| it.holder == batch.holder && fits(data_info_id, it))
+        }
         ToData::Interest { .. } | ToData::NoInterest { .. } | ToData::Version { .. } => true,
     }
 }

@@ -42,6 +42,10 @@ impl Size {
                 let successor = removal.successor.iter().map(Self::of_publisher);
                 Self::of_removal(register_id) + successor.sum()
             }
+            PeerPayload::ToData(ToData::Batch { batch, .. }) => {
+                let instances = batch.stored.iter().chain(&batch.reserved).map(Self::of_publisher);
+                instances.chain(batch.dropped.iter().map(|(id, _)| Self::of_removal(id))).sum()
+            }
             PeerPayload::ToSession(ToSession::Notice { changes, .. }) => {
                 changes.iter().map(Self::of_change).sum()
             }

@@ -32,8 +32,13 @@ impl Subject {
             PeerPayload::ToData(ToData::Remove { data_info_id, register_id, .. }) => {
                 Self::Registration(data_info_id.clone(), register_id.clone())
             }
-            PeerPayload::ToData(ToData::Version { .. })
-            | PeerPayload::ToSession(ToSession::Deregistered { .. } | ToSession::Version { .. }) => {
+            PeerPayload::ToData(ToData::Version { .. } | ToData::Batch { .. })
+            | PeerPayload::ToSession(
+                ToSession::Deregistered { .. }
+                | ToSession::Version { .. }
+                | ToSession::BatchDone { .. }
+                | ToSession::Report(_),
+            ) => {
                 return None;
             }
             PeerPayload::ToData(request) => Self::Interest(request.data_info_id().clone()),

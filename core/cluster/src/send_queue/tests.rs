@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
-use crate::exchange::{DatumChange, ToData, ToSession, Token};
+use crate::exchange::{Batch, DatumChange, ToData, ToSession, Token};
 use crate::replication::{
     Position, ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ToReplica,
 };
@@ -194,6 +194,21 @@ fn a_registration_replaces_its_predecessor_unless_a_resync_is_between_them() {
     let sent = merged([put(1), put(2), resync(), put(3), resync(), put(4), put(4)]);
 
     assert_eq!(sent, [put(2), resync(), put(4)]);
+}
+
+#[test]
+fn no_registration_moves_before_a_batch() {
+    let batch = Box::new(Batch {
+        holder: Holder::RESTORED,
+        stored: vec![publisher("p", 2)],
+        reserved: Vec::new(),
+        dropped: Vec::new(),
+        keeps_others: false,
+    });
+    let batch = ToData::Batch { data_info_id: service("s"), token: Token(2), batch };
+    let queued = [put(1), PeerPayload::ToData(batch), put(3)];
+
+    assert_eq!(merged(queued.clone()), queued);
 }
 
 #[test]

@@ -53,10 +53,10 @@ pub const NACOS_EARLY_CALL_BYTES_MAX: usize = 4 << 10;
 /// Maximum number of instances per core in batch registrations that await the session's response: the
 /// largest batch.
 pub const NACOS_BATCHED_INSTANCES_MAX: usize = super::REGISTRATIONS_PER_CONNECTION_MAX;
-/// Maximum number of old and new instances in a gRPC registration that uses the room of the old ones.
+/// Maximum number of old and new instances in a batch that is published in steps, and uses the room of the old ones.
 /// Each new one measures all others. A larger registration needs room for both.
 pub const NACOS_REPLACEMENT_INSTANCES_MAX: usize = 2_000;
-/// Maximum number of a batch's instances that are published at once. A refusal stops the rest.
+/// Maximum number of instances in one of those steps. A refusal stops the rest.
 pub const NACOS_BATCH_STEP_INSTANCES_MAX: usize = 256;
 /// Maximum number of metadata entries of an instance or a service, as for a Bolt publisher's strings.
 pub const NACOS_METADATA_ENTRIES_MAX: usize = super::BOXES_PER_PUBLISHER_MAX;

@@ -58,17 +58,6 @@ impl Precedence {
         }
     }
 
-    /// Marks a claim without versions as replaced through another node. The result is below every claim, so a
-    /// session that takes it for a deregistration ends none.
-    pub fn as_replaced(self) -> Self {
-        Self { version: 0, ..self }
-    }
-
-    /// Returns the precedence of the claim, if this marks one as replaced.
-    pub fn replaced_claim(self) -> Option<Self> {
-        (self.version == 0).then_some(Self { version: 1, ..self })
-    }
-
     /// Returns the key that orders claims among one session's connections. It omits the client's
     /// clock, which may have been set back.
     pub fn session_key(self) -> (i64, u64) {

@@ -12,7 +12,7 @@ use crate::cluster::slots::{Epoch, Slot, SlotRow, SlotTable};
 use crate::limits;
 use crate::machine::{Instant, earliest};
 use crate::model::names::{CoreId, DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
-use crate::model::publisher::{Holder, Publisher};
+use crate::model::publisher::Holder;
 use crate::support::budget::MemoryBudget;
 
 use super::backlog::SnapshotBacklog;
@@ -411,11 +411,16 @@ impl Topology for ShardCluster {
     fn exceeded_memory_limit(
         &mut self,
         data_info_id: &DataInfoId,
-        publisher: &Publisher,
+        client: NodeId,
+        added_bytes: usize,
         stored_bytes: usize,
     ) -> Option<usize> {
         let slot = self.table.slot_of(data_info_id);
-        self.memory.exceeded_limit(slot, publisher, stored_bytes)
+        self.memory.exceeded_limit(slot, client, added_bytes, stored_bytes)
+    }
+
+    fn is_this_node(&self, node: NodeId) -> bool {
+        node == self.identity.me.node
     }
 
     fn session_of(&self, holder: Holder, _: NodeCore) -> Option<NodeCore> {

@@ -62,6 +62,8 @@ fn shows_absence(message: &ToSession) -> bool {
             changes.any(|it| matches!(it, DatumChange::Removed(_)))
         }
         ToSession::Done { .. }
+        | ToSession::BatchDone { .. }
+        | ToSession::Report(_)
         | ToSession::Unchanged { .. }
         | ToSession::Deregistered { .. }
         | ToSession::Version { .. } => false,

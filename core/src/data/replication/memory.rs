@@ -15,7 +15,6 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::memory::SessionMemory;
 use crate::model::names::{Incarnation, NodeId};
-use crate::model::publisher::Publisher;
 use crate::support::budget::{MemoryBudget, MemoryCharge};
 
 use super::cluster::ShardIdentity;
@@ -112,23 +111,24 @@ impl ClusterMemory {
         self.charge.set(unshared + self.watched_bytes);
     }
 
-    /// Returns the limit of a node that has no room for this publisher: the owner, a replica, or
-    /// the node of its client.
+    /// Returns the limit of a node that has no room for more bytes: the owner, a replica, or
+    /// the node of the client.
     pub(super) fn exceeded_limit(
         &mut self,
         slot: Slot,
-        publisher: &Publisher,
+        client: NodeId,
+        added_bytes: usize,
         stored_bytes: usize,
     ) -> Option<usize> {
         self.set_stored(stored_bytes);
-        if !self.budget.fits_new_publisher(publisher.pushed_bytes()) {
+        if !self.budget.fits_new_publisher(added_bytes) {
             return Some(self.budget.limit());
         }
         if self.full_peers.is_empty() {
             return None;
         }
         let holders = self.table.row(slot).holders();
-        let mut nodes = holders.chain([publisher.holder.node]);
+        let mut nodes = holders.chain([client]);
         nodes.find_map(|node| Some(self.full_peers.get(&node)?.limit))
     }
 

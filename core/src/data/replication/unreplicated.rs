@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::cluster::exchange::{ToSession, Token};
+use crate::cluster::exchange::{BatchVerdict, ToSession, Token};
 use crate::cluster::replication::Position;
 use crate::limits;
 use crate::model::names::{DataInfoId, NodeCore, NodeId};
@@ -43,8 +43,14 @@ impl UnreplicatedMessages {
     /// Whether the refusal of a change from this node is among the messages.
     pub(super) fn has_refusal_for(&self, node: NodeId) -> bool {
         self.queue.iter().any(|(_, to, message)| {
-            to.node == node
-                && matches!(message, ToSession::Done { refused, .. } if refused.is_some())
+            let is_refusal = match message {
+                ToSession::Done { refused, .. } => refused.is_some(),
+                ToSession::BatchDone { verdict, .. } => {
+                    matches!(**verdict, BatchVerdict::Refused(_))
+                }
+                _ => false,
+            };
+            is_refusal && to.node == node
         })
     }
 
@@ -91,9 +97,11 @@ fn request_of(message: &ToSession) -> Option<Request> {
         ToSession::Snapshot { data_info_id, .. } | ToSession::Unchanged { data_info_id, .. } => {
             Some(Request::Interest(data_info_id.clone()))
         }
-        ToSession::Notice { .. } | ToSession::Deregistered { .. } | ToSession::Version { .. } => {
-            None
-        }
+        ToSession::BatchDone { .. }
+        | ToSession::Report(_)
+        | ToSession::Notice { .. }
+        | ToSession::Deregistered { .. }
+        | ToSession::Version { .. } => None,
     }
 }
 

@@ -8,8 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::exchange::{Removal, ToSession};
-use crate::cluster::resync;
+use crate::cluster::exchange::{ClaimEvent, Removal, ToSession};
 use crate::cluster::slots::SlotTable;
 use crate::data::claims::is_overdue_lease;
 use crate::data::store::DatumStore;
@@ -63,8 +62,7 @@ impl Deregistration {
             return;
         }
         let (data_info_id, register_id) = (self.service.clone(), self.id.clone());
-        let message =
-            ToSession::Deregistered { data_info_id, register_id, precedence: Precedence::LOWEST };
+        let message = ToSession::report(data_info_id, register_id, ClaimEvent::LeaseFound);
         writer.topology.route(Effect::ToSession { session: sender, message }, out);
     }
 
@@ -159,11 +157,7 @@ impl Deregistration {
         }
         // Only the owner knows that the instance is gone everywhere, so that its overrides can end.
         if is_unclaimed && self.is_gone(writer) {
-            let message = ToSession::Deregistered {
-                data_info_id: self.service,
-                register_id: self.id,
-                precedence: self.precedence,
-            };
+            let message = ToSession::report(self.service, self.id, ClaimEvent::Gone);
             writer.topology.route(Effect::ToSession { session: sender, message }, out);
         }
     }
@@ -226,8 +220,8 @@ pub(in crate::data) fn end_outdated_claims<T: Topology>(
             writer.state.retention.deregistered.push(now.monotonic, claim);
         }
         if connection.is_grpc() && session.node != sender.node && !looks_the_same {
-            let precedence = precedence.as_replaced();
-            let message = ToSession::Deregistered { data_info_id, register_id, precedence };
+            let message =
+                ToSession::report(data_info_id, register_id, ClaimEvent::Replaced(precedence));
             writer.topology.route(Effect::ToSession { session, message }, out);
         }
     }
@@ -247,11 +241,8 @@ pub(in crate::data) fn report_superseded<T: Topology>(
             && removal.supersedes_version_of(claim.precedence)
             && let Some(session) = writer.topology.session_of(claim.holder, sender)
         {
-            let message = ToSession::Deregistered {
-                data_info_id: service.clone(),
-                register_id: id.clone(),
-                precedence: resync::departure_of(claim.precedence),
-            };
+            let event = ClaimEvent::Superseded { version: claim.precedence.version };
+            let message = ToSession::report(service.clone(), id.clone(), event);
             writer.topology.route(Effect::ToSession { session, message }, out);
         }
     }

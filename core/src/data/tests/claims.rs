@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{TestShard, closed, connect_id, id, publisher, unregistered};
+use crate::cluster::exchange::{Batch, BatchVerdict};
 use crate::cluster::exchange::{Denial, Removal, ToData, ToSession, Token};
 use crate::limits::LIST_PROTECTION_PERIOD;
 use crate::model::names::{ConnectId, NodeId, RegisterId};
@@ -241,7 +242,7 @@ fn a_held_instance_does_not_return_after_its_client_has_reconnected_and_deregist
 }
 
 #[test]
-fn the_check_of_a_batch_fails_if_another_node_claims_an_instance() {
+fn a_batch_gets_no_digest_if_another_node_claims_an_instance() {
     let grpc = |mut claim: Publisher| {
         let (slot, generation) = (ConnectId::FIRST_GATEWAY_SLOT, ConnectId::GRPC_GENERATION_BIT);
         claim.holder.connect_id = ConnectId { generation, ..connect_id(slot) };
@@ -250,19 +251,26 @@ fn the_check_of_a_batch_fails_if_another_node_claims_an_instance() {
     let checked = grpc(publisher("b", 1, 1, "checked"));
     let rival = grpc(claim(2, 1, 9, 9, "rival"));
     let unrelated = Publisher { register_id: RegisterId::new("c"), ..rival.clone() };
-    let (own, token) = (grpc(claim(1, 1, 1, 1, "own")), Token(Token::PARTIAL));
-    let listed = token.with_listed([checked.clone(), own.clone()].map(Arc::new).iter());
-    for (other, answer) in [(unrelated, listed), (rival, token)] {
+    let (own, token) = (grpc(claim(1, 1, 1, 1, "own")), Token(1));
+    let digest = [&checked, &own].into_iter().collect();
+    for (other, listed) in [(unrelated, Some(digest)), (rival, None)] {
         let mut shard = TestShard::new();
         shard.put(checked.clone());
         shard.put(own.clone());
         shard.put(other);
         shard.turn();
 
-        let publisher = Arc::new(checked.clone());
-        shard.send(super::SESSION, ToData::Put { data_info_id: id("s"), publisher, token });
+        let batch = Box::new(Batch {
+            holder: own.holder,
+            stored: Vec::new(),
+            reserved: Vec::new(),
+            dropped: Vec::new(),
+            keeps_others: true,
+        });
+        shard.send(super::SESSION, ToData::Batch { data_info_id: id("s"), token, batch });
 
-        let done = ToSession::Done { token: answer, refused: None };
+        let verdict = Box::new(BatchVerdict::Accepted { hidden: Vec::new(), listed });
+        let done = ToSession::BatchDone { data_info_id: id("s"), token, verdict };
         assert_eq!(shard.turn(), [(super::SESSION, done)]);
     }
 }

@@ -289,6 +289,8 @@ impl JournaledShard {
             ToSession::Snapshot { version, publishers, .. } => Some((version, publishers.len())),
             ToSession::Done { .. }
             | ToSession::Unchanged { .. }
+            | ToSession::BatchDone { .. }
+            | ToSession::Report(_)
             | ToSession::Deregistered { .. }
             | ToSession::Version { .. } => None,
         });

@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use super::fixture::{TestEngines, member};
 use super::*;
+use crate::cluster::replication::ToReplica;
 use crate::cluster::slots::{OwnerReport, SlotFollower, SlotRow, SlotTableNode, TableVersion};
+use crate::model::boxes::Boxes;
 use crate::model::names::mix;
 use crate::model::publisher::Publisher;
+use crate::session::request::{BatchInstance, BatchRequest};
 use crate::session::response::ClientResponse;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -167,6 +170,35 @@ fn a_record_does_not_return_to_its_node_even_if_the_client_has_replaced_it() {
             cluster.count_sent(|_, it| matches!(it, PeerPayload::RetainedEntries { .. }));
         let in_full = cluster.count_sent(|_, it| matches!(it, PeerPayload::ToReplica(_)));
         assert_eq!((retained, in_full), (2, 2), "one of each per turn");
+    }
+}
+
+#[test]
+fn a_batch_replicates_only_its_changed_instances() {
+    let mut cluster = TestCluster::new(vec![row(0); 2]);
+    let (connect_id, peer) = (CONNECTION, ([10, 0, 0, 1], 4_000).into());
+    let opened = Event::Opened { connect_id, stamp: 9, peer, local: peer };
+    cluster.nodes.engine(FOLLOWER).enqueue(opened);
+
+    for (text_of_first, changed) in [("a", 100), ("b", 1), ("b", 0)] {
+        let instances = Vec::from_iter((0..100).map(|number| BatchInstance {
+            register_id: register_id(number),
+            zone: "zone".into(),
+            boxes: Boxes::from_text(if number == 0 { text_of_first } else { "same" }),
+        }));
+        let batch = Box::new(BatchRequest { instances, dropped: Vec::new() });
+        let request = request_event(ClientRequest::Batch(registration(0), batch));
+        cluster.nodes.engine(FOLLOWER).enqueue(request);
+        cluster.run();
+
+        let sent = std::mem::take(&mut cluster.nodes.links.sent);
+        let requests = sent.iter().filter(|(_, it)| matches!(it, PeerPayload::ToData(_)));
+        let entries = sent.iter().map(|(_, payload)| match payload {
+            PeerPayload::ToReplica(ToReplica::Entries { entries, .. }) => entries.len(),
+            _ => 0,
+        });
+        assert_eq!((requests.count(), entries.sum::<usize>()), (1, 2 * changed));
+        assert!(matches!(cluster.nodes.responses.pop(), Some((_, ClientResponse::Gateway(_)))));
     }
 }
 

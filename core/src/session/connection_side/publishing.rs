@@ -11,9 +11,11 @@ use crate::model::lifetime::Registered;
 use crate::model::names::ConnectId;
 use crate::model::publisher::{Precedence, Publisher};
 use crate::session::context::SessionContext;
-use crate::session::core_message::{BatchRole, RequestOrigin, ServiceRefusal, ToHome};
+use crate::session::core_message::{
+    BatchCall, GatewayOutcome, RequestOrigin, ServiceRefusal, ToHome,
+};
 use crate::session::refusal::RefusalReason;
-use crate::session::request::RegistrationInfo;
+use crate::session::request::{BatchInstance, BatchRequest, RegistrationInfo};
 use crate::session::response::{ClientResponse, RegistrationKind};
 
 use super::index::ConnectionIndex;
@@ -46,16 +48,7 @@ impl ConnectionSide {
             ));
         }
         if boxes.bytes().len() > limits::PUBLISHER_BYTES_MAX {
-            let bytes_max = limits::PUBLISHER_BYTES_MAX;
-            let refusal = RefusalReason::PublisherTooLarge { bytes_max };
-            let refusal = ServiceRefusal::new(info.data_info_id, refusal);
-            let refused = self.describe(
-                origin.connect_id,
-                RegistrationKind::Publisher,
-                info.version,
-                refusal,
-            );
-            return Err(ClientResponse::refused(refused, &mut context.stats));
+            return Err(self.refuse_too_large(context, origin, info));
         }
         connection.remember_home(home);
         origin.credit += u16::try_from(boxes.bytes().len() / limits::CREDIT_BYTES).unwrap_or(0);
@@ -93,22 +86,84 @@ impl ConnectionSide {
         Some(check)
     }
 
-    /// Like [`Self::on_publish`], for a part of a batch.
+    /// Like [`Self::on_publish`], for a batch. That of a blocked client only removes instances.
     #[cold]
-    pub(in crate::session) fn on_batch_part(
+    pub(in crate::session) fn on_batch(
         &mut self,
         now: Now,
         context: &mut SessionContext,
         index: ConnectionIndex,
+        mut origin: RequestOrigin,
+        info: RegistrationInfo,
+        batch: BatchRequest,
+    ) -> Result<HomeMessage, ClientResponse> {
+        let BatchRequest { mut instances, dropped } = batch;
+        context.stats.requests_publish += 1;
+        let home = context.identity.home(&info.data_info_id);
+        let connection = self.connections.get_mut(index);
+        connection.remember_app(&info.app);
+        connection.remember_zone(&info.zone);
+        if !context.is_allowed(RegistrationSide::Publisher, connection.peer.ip(), &info.app) {
+            instances.clear();
+        }
+        let sizes = instances.iter().map(|instance| instance.boxes.bytes().len());
+        if sizes.clone().any(|bytes| bytes > limits::PUBLISHER_BYTES_MAX) {
+            return Err(self.refuse_too_large(context, origin, info));
+        }
+        connection.remember_home(home);
+        origin.credit += u16::try_from(sizes.sum::<usize>() / limits::CREDIT_BYTES).unwrap_or(0);
+        let instances = instances.into_iter().map(|BatchInstance { register_id, zone, boxes }| {
+            Arc::new(Publisher {
+                precedence: precedence(&info, connection.stamp),
+                register_id,
+                holder: context.holder(origin.connect_id),
+                zone,
+                app: info.app.clone(),
+                address: connection.peer.into(),
+                registered: Registered::new(now.wall_ms, info.lifetime),
+                boxes,
+            })
+        });
+        let instances = instances.collect();
+        let call = BatchCall { origin, data_info_id: info.data_info_id, instances, dropped };
+        self.progress.started += 1;
+        Ok(self.charge(context, home, origin.credit, ToHome::Batch(Box::new(call))))
+    }
+
+    #[cold]
+    fn refuse_too_large(
+        &self,
+        context: &mut SessionContext,
         origin: RequestOrigin,
         info: RegistrationInfo,
-        (boxes, role): (Boxes, BatchRole),
-    ) -> Result<HomeMessage, ClientResponse> {
-        let mut part = self.on_publisher(now, context, index, origin, info, Some(boxes))?;
-        if let ToHome::Register { origin, data_info_id, publisher } = part.message {
-            part.message = ToHome::BatchPart(origin, data_info_id, publisher, role);
+    ) -> ClientResponse {
+        let refusal = RefusalReason::PublisherTooLarge { bytes_max: limits::PUBLISHER_BYTES_MAX };
+        let refusal = ServiceRefusal::new(info.data_info_id, refusal);
+        let refused =
+            self.describe(origin.connect_id, RegistrationKind::Publisher, info.version, refusal);
+        ClientResponse::refused(refused, &mut context.stats)
+    }
+
+    /// Builds the response to a request that only gateway connections make.
+    pub(super) fn on_answered(
+        &mut self,
+        context: &mut SessionContext,
+        connect_id: ConnectId,
+        outcome: Result<GatewayOutcome, Box<ServiceRefusal>>,
+    ) -> ClientResponse {
+        match outcome {
+            Ok(outcome) => {
+                context.stats.responses_success += 1;
+                ClientResponse::Gateway(outcome)
+            }
+            Err(refusal) => {
+                self.raise_stamp(connect_id, &refusal.refusal);
+                let version = Precedence::LOWEST.version;
+                let refused =
+                    self.describe(connect_id, RegistrationKind::Publisher, version, *refusal);
+                ClientResponse::refused(refused, &mut context.stats)
+            }
         }
-        Ok(part)
     }
 
     /// Records that an operator drops the publishers of a connection.

@@ -417,7 +417,8 @@ impl SessionClusterHandler<'_> {
     fn has_used(&self, slot: Slot) -> bool {
         let hashes = self.cluster.table.count().hashes(slot);
         self.cluster.removed_in.contains(&slot)
-            || self.registrations.services_within(hashes).next().is_some()
+            || self.registrations.services_within(hashes.clone()).next().is_some()
+            || self.registrations.batches.within(hashes).next().is_some()
     }
 
     /// Resyncs the slots that this session has used, and those whose owner may wait for it. The
@@ -468,6 +469,7 @@ impl SessionClusterHandler<'_> {
             active.map(|it| (id.clone(), Arc::clone(it)))
         });
         let mut claims: Vec<_> = claims.collect();
+        self.registrations.batches.apply_to_claims(hashes(), &mut claims);
         // Hash tables have no stable order.
         claims.sort_unstable_by(|(a, one), (b, other)| {
             (a, &one.register_id).cmp(&(b, &other.register_id))

@@ -134,7 +134,7 @@ impl DegradedMode {
             ToData::Interest { .. } => {
                 self.schedule(id);
             }
-            ToData::NoInterest { .. } | ToData::Version { .. } => {}
+            ToData::NoInterest { .. } | ToData::Version { .. } | ToData::Batch { .. } => {}
         }
     }
 

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::{Denial, ToData, Token};
-use crate::cluster::resync;
+use crate::cluster::exchange::{ClaimEvent, ClaimReport, Denial, ToData, Token};
 use crate::gateway::Revocation;
 use crate::history::Cause;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, RegisterId};
 use crate::model::publisher::{Precedence, Publisher};
 use crate::session::core_message::{
-    BatchRole, ClosedBy, CountChange, RequestOrigin, ServiceRefusal, ToSocket,
+    ClosedBy, CountChange, GatewayOutcome, RequestOrigin, ServiceRefusal, ToSocket,
 };
 
 use super::ServiceHandler;
-use super::registrations::{PendingResponse, RegistrationAction};
+use super::batches::Recording;
+use super::registrations::{PendingResponse, ResponseKind};
 
 impl ServiceHandler<'_> {
     pub(super) fn on_register(
@@ -37,53 +37,6 @@ impl ServiceHandler<'_> {
             Some(token) => self.send_to_owner(ToData::Put { data_info_id, publisher, token }),
             None => self.perform_registration_actions(),
         }
-    }
-
-    #[cold]
-    pub(super) fn on_batch_part(
-        &mut self,
-        origin: RequestOrigin,
-        mut data_info_id: DataInfoId,
-        mut publisher: Arc<Publisher>,
-        role: BatchRole,
-    ) {
-        Publisher::set_incarnation(&mut publisher, self.context.identity.incarnation);
-        let (id, version) = (publisher.register_id.clone(), publisher.precedence.version);
-        let mut pending = PendingResponse::new(origin, id, version);
-        pending.is_partial = true;
-        let is_degraded = self.side.degraded.slots.contains(&data_info_id);
-        let (stats, actions) = (&mut self.context.stats, &mut self.side.registration_actions);
-        let registrations = &mut self.side.registrations;
-        if let BatchRole::Check(unchanged) = role {
-            let stored = registrations.claim_to_check(&data_info_id, &publisher, &unchanged);
-            let Some(stored) = stored.filter(|_| !is_degraded) else {
-                actions.push(pending.accepted());
-                return self.perform_registration_actions();
-            };
-            publisher = stored;
-        }
-        if let Some(token) =
-            registrations.register(pending, &mut data_info_id, &publisher, stats, actions)
-        {
-            actions.push(RegistrationAction::ToOwner(ToData::Put {
-                data_info_id,
-                publisher,
-                token,
-            }));
-        }
-        self.perform_registration_actions();
-    }
-
-    /// Sends or resends a change. A degraded list looks up the token, which must then have no mark.
-    #[inline]
-    pub(super) fn send_change(&mut self, mut message: ToData) {
-        if let ToData::Put { data_info_id, token, .. } = &mut message
-            && self.side.registrations.is_partial(*token)
-            && !self.side.degraded.slots.contains(data_info_id)
-        {
-            token.0 |= Token::PARTIAL;
-        }
-        self.send_to_owner(message);
     }
 
     pub(super) fn on_lease_check(
@@ -136,6 +89,9 @@ impl ServiceHandler<'_> {
         id: RegisterId,
         cause: Cause,
     ) {
+        if let Some(batch) = self.side.registrations.batches.take_of(&service, origin.connect_id) {
+            self.record_batch(batch, Recording::Undecided);
+        }
         let pending = PendingResponse::new(origin, id, 0);
         let holder = self.context.holder(origin.connect_id);
         let actions = &mut self.side.registration_actions;
@@ -151,10 +107,7 @@ impl ServiceHandler<'_> {
     }
 
     #[inline]
-    pub(super) fn on_done(&mut self, mut token: Token, refused: Option<Denial>) {
-        if token.has(Token::PARTIAL) {
-            token = self.side.registrations.unmark(token);
-        }
+    pub(super) fn on_done(&mut self, token: Token, refused: Option<Denial>) {
         if self.side.reads.is_used() {
             self.note_confirmed(token);
         }
@@ -175,14 +128,23 @@ impl ServiceHandler<'_> {
         pending: PendingResponse,
         outcome: Result<CountChange, Box<ServiceRefusal>>,
     ) {
-        let PendingResponse { origin, register_id, version, .. } = pending;
+        let PendingResponse { origin, register_id, version, kind, .. } = pending;
         self.context.options.writes.on_write();
-        let message = ToSocket::Registered { origin, register_id, version, outcome };
+        let message = match kind {
+            ResponseKind::BatchPart => return self.on_part_answered(origin, outcome),
+            ResponseKind::LeaseEndedAtOwner if outcome.is_ok() => {
+                ToSocket::Answered { origin, outcome: Ok(GatewayOutcome::LeaseEndedAtOwner) }
+            }
+            ResponseKind::Single | ResponseKind::LeaseEndedAtOwner => {
+                ToSocket::Registered { origin, register_id, version, outcome }
+            }
+        };
         self.send_to_socket(origin.connect_id.core, message);
     }
 
     #[inline]
     pub(super) fn on_closed(&mut self, connect_id: ConnectId, closed_by: ClosedBy) {
+        self.record_batches(|batch| batch.origin.connect_id == connect_id);
         let side = &mut *self.side;
         let (registrations, actions) = (&mut side.registrations, &mut side.registration_actions);
         registrations.on_closed(self.now.monotonic, connect_id, closed_by, actions);
@@ -190,6 +152,12 @@ impl ServiceHandler<'_> {
     }
 
     pub(super) fn on_revoke(&mut self, core: CoreId, revocation: &Revocation) {
+        self.record_batches(|batch| {
+            let connection = batch.origin.connect_id;
+            let mut ids = batch.instances.iter().map(|(instance, _)| &instance.register_id);
+            connection.core == core
+                && ids.any(|id| revocation.ends_publisher(connection, id, &batch.service))
+        });
         let actions = &mut self.side.registration_actions;
         let messages = self.side.registrations.revoke(core, revocation, actions);
         self.perform_registration_actions();
@@ -218,33 +186,43 @@ impl ServiceHandler<'_> {
         id: &RegisterId,
         through: Precedence,
     ) {
-        if resync::is_departure(through) {
-            if let Some(mut cluster) = self.cluster() {
-                cluster.record_superseded(service, id, through.version);
-            }
-            return;
-        }
         let registrations = &mut self.side.registrations;
         let actions = &mut self.side.registration_actions;
-        if through == Precedence::LOWEST {
-            return registrations.on_found_at_owner(service, id);
-        }
-        if let Some(replaced) = through.replaced_claim() {
-            registrations.end_graces(service, id, Some(replaced), Cause::Moved, actions);
-            return self.perform_registration_actions();
-        }
-        let has_ended = registrations
-            .end_graces(service, id, Some(through), Cause::Deregistered, actions)
-            .is_some();
-        if (has_ended || through == Precedence::UNCLAIMED)
-            && registrations.find(service, id).is_none()
-        {
-            self.side.overrides.on_deregistered(service, id, None);
+        let ended =
+            registrations.end_graces(service, id, Some(through), Cause::Deregistered, actions);
+        if ended.is_some() {
+            self.end_overrides_if_unclaimed(service, id);
         }
         self.perform_registration_actions();
     }
 
+    pub(super) fn on_report(&mut self, report: ClaimReport) {
+        let (service, id) = (&report.data_info_id, &report.register_id);
+        let registrations = &mut self.side.registrations;
+        match report.event {
+            ClaimEvent::Replaced(claim) => {
+                let actions = &mut self.side.registration_actions;
+                registrations.end_graces(service, id, Some(claim), Cause::Moved, actions);
+                self.perform_registration_actions();
+            }
+            ClaimEvent::Superseded { version } => {
+                if let Some(mut cluster) = self.cluster() {
+                    cluster.record_superseded(service, id, version);
+                }
+            }
+            ClaimEvent::LeaseFound => registrations.on_found_at_owner(service, id),
+            ClaimEvent::Gone => self.end_overrides_if_unclaimed(service, id),
+        }
+    }
+
+    fn end_overrides_if_unclaimed(&mut self, service: &DataInfoId, id: &RegisterId) {
+        if self.side.registrations.find(service, id).is_none() {
+            self.side.overrides.on_deregistered(service, id, None);
+        }
+    }
+
     pub(super) fn on_drop_publishers(&mut self, connect_id: ConnectId, clients: &ClientSelector) {
+        self.record_batches(|batch| batch.origin.connect_id == connect_id);
         let actions = &mut self.side.registration_actions;
         let publishers = self.side.registrations.drop_publishers(connect_id, clients, actions);
         self.perform_registration_actions();

@@ -94,6 +94,13 @@ impl ServiceHandler<'_> {
         }
     }
 
+    /// The same for a batch.
+    pub(super) fn note_written(&mut self, service: &DataInfoId) {
+        if self.side.interests.is_watched(service) {
+            self.side.reads.record_write(self.now.monotonic, service.clone());
+        }
+    }
+
     pub(super) fn on_barrier(&mut self, core: CoreId, barrier: Barrier) {
         let Barrier { number, service, kind } = barrier;
         let now = self.now.monotonic;

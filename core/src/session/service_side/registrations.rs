@@ -8,6 +8,7 @@
 //! A client gets a success only when the owner has its change, or a degraded list shows it.
 
 mod answers;
+mod batch_plans;
 mod batches;
 mod checks;
 mod ending;
@@ -43,12 +44,14 @@ use crate::support::tables::Seed;
 
 use crate::session::core_message::{ClosedBy, CountChange};
 use crate::session::options::SessionOptions;
+use batches::ProposedBatches;
+pub(super) use batches::{InstanceRole, ProposedBatch};
 use checks::RejoinCheck;
 use ending::ClaimEnding;
 use graces::ClosedConnections;
 use ledger::{ClaimLedger, ClaimOutcome, WithdrawnClaim};
 pub(super) use ledger::{PREFETCH_BATCH, PrefetchTarget};
-pub(super) use pending::{PendingResponse, RegistrationAction};
+pub(super) use pending::{PendingResponse, RegistrationAction, ResponseKind};
 use sent_away::SentAway;
 use service::ServiceRegistrations;
 use unconfirmed::{ChangeKind, Exposure, PutState, RemovalReason, UnconfirmedChanges};
@@ -58,6 +61,7 @@ use unconfirmed::{ChangeKind, Exposure, PutState, RemovalReason, UnconfirmedChan
 pub(super) struct SessionRegistrations {
     ledger: ClaimLedger,
     changes: UnconfirmedChanges,
+    pub(super) batches: ProposedBatches,
     graces: ClosedConnections,
     /// `None` unless the node is isolated.
     sent_away: Option<SentAway>,
@@ -75,6 +79,7 @@ impl SessionRegistrations {
         Self {
             ledger: ClaimLedger::new(seed, options.memory.share()),
             changes: UnconfirmedChanges::default(),
+            batches: ProposedBatches::default(),
             graces: ClosedConnections::new(options.grace_period),
             sent_away: None,
             rejoin_check: None,
@@ -156,9 +161,15 @@ impl SessionRegistrations {
         self.ledger.sum_by_slot(count);
     }
 
-    /// The digest of the active publishers in a slot.
+    /// The digest of the active publishers in a slot, with the proposed batches.
     pub(super) fn digest(&self, slot: Slot) -> ClaimDigest {
-        self.ledger.digest(slot)
+        let mut digest = self.ledger.digest(slot);
+        if !self.batches.is_empty()
+            && let Some(hashes) = self.ledger.hashes(slot)
+        {
+            self.apply_batches(hashes, &mut digest);
+        }
+        digest
     }
 
     pub(super) fn set_obstacle(&mut self, now: Instant, is_ongoing: bool) {
@@ -188,7 +199,8 @@ impl SessionRegistrations {
         actions: &mut Vec<RegistrationAction>,
     ) -> Option<Token> {
         let token = self.changes.next_token();
-        let outcome = match self.ledger.claim(data_info_id, publisher, token, pending.is_partial) {
+        let is_admitted = pending.kind == ResponseKind::BatchPart;
+        let outcome = match self.ledger.claim(data_info_id, publisher, token, is_admitted) {
             Ok(outcome) => outcome,
             Err(refusal) => {
                 actions.push(pending.refused(data_info_id.clone(), refusal));
@@ -281,10 +293,21 @@ impl SessionRegistrations {
         omitted: &BTreeSet<RegisterId>,
         actions: &mut Vec<RegistrationAction>,
     ) {
-        let change = self.changes.find(token);
-        if let Some(change) = change.filter(|it| !omitted.contains(&it.register_id)) {
+        if self.changes.find(token).is_some_and(|change| !omitted.contains(&change.register_id)) {
+            self.answer_early(token, actions);
+        }
+    }
+
+    /// Accepts the request that waits for a change. The change stays unconfirmed.
+    pub(super) fn answer_early(&mut self, token: Token, actions: &mut Vec<RegistrationAction>) {
+        if let Some(change) = self.changes.find(token) {
             actions.extend(change.pending.take().map(PendingResponse::accepted));
         }
+    }
+
+    /// The token of the next change.
+    pub(super) fn next_token(&self) -> Token {
+        self.changes.next_token()
     }
 
     /// Removes the claims of a closed connection: at once, or after a grace period if the server
@@ -378,7 +401,9 @@ impl SessionRegistrations {
             .changes
             .iter()
             .filter(|change| change.timeouts > 0 && !change.is_in(PutState::AwaitingRoom));
+        let batches = self.batches.iter().filter(|batch| !batch.waited.is_zero());
         late.map(|change| (&change.data_info_id, limits::RESEND_AFTER * change.timeouts))
+            .chain(batches.map(|batch| (&batch.service, batch.waited)))
     }
 
     /// Whether a change only ends a claim that another node has taken over.
@@ -400,6 +425,7 @@ impl SessionRegistrations {
     pub(super) fn set_incarnation(&mut self, incarnation: u64) {
         // Their clients may have registered or deregistered elsewhere while the cluster ran without this node.
         self.changes.confine();
+        self.batches.set_incarnation(incarnation);
         let is_unconfirmed = |token| self.changes.contains(token);
         let rejoin = |claim: &mut Arc<Publisher>| {
             Publisher::set_incarnation(claim, incarnation);
@@ -474,6 +500,7 @@ impl SessionRegistrations {
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         earliest([
             self.changes.next_timeout(),
+            self.batches.next_timeout(),
             self.graces.next_timeout(),
             self.rejoin_check.map(RejoinCheck::due_at),
         ])

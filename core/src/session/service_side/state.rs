@@ -22,6 +22,7 @@ use crate::stats::Stats;
 use crate::support::tables::Seed;
 
 use super::arrivals::Arrivals;
+use super::batches::RecordedBatches;
 use super::centers::RemoteCenters;
 use super::cluster::SessionCluster;
 use super::degraded::DegradedMode;
@@ -38,6 +39,7 @@ use super::{ServiceHandler, prefetch};
 #[derive(Debug)]
 pub(in crate::session) struct ServiceSide {
     pub(super) registrations: SessionRegistrations,
+    pub(super) recorded_batches: RecordedBatches,
     pub(super) interests: Interests,
     pub(super) centers: RemoteCenters,
     /// `None` on a standalone node.
@@ -64,6 +66,7 @@ impl ServiceSide {
     pub(in crate::session) fn new(cores: u16, seed: Seed, options: &SessionOptions) -> Self {
         Self {
             registrations: SessionRegistrations::new(seed, options),
+            recorded_batches: RecordedBatches::new(),
             interests: Interests::new(seed, options),
             centers: RemoteCenters::new(seed, options),
             cluster: None,

@@ -23,6 +23,8 @@ use crate::model::boxes::Boxes;
 use crate::model::names::{ConnectId, CoreId, Incarnation, NodeCore, NodeId, RegisterId, Scope};
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
+use crate::session::RefusalReason;
+use crate::session::core_message::GatewayOutcome;
 use crate::session::request::ClientRequest;
 use crate::session::response::ClientResponse;
 use crate::session::{Effect, Event, Session, SessionIdentity};
@@ -42,6 +44,8 @@ struct ClusterFixture {
     sent: Vec<(NodeId, PeerPayload)>,
     /// The version in the latest response that was no refusal.
     answered: Option<i64>,
+    /// The responses to batches, and all refusals.
+    outcomes: Vec<Result<GatewayOutcome, RefusalReason>>,
     row: SlotRow,
     epoch: TableVersion,
     incarnation: Incarnation,
@@ -62,6 +66,7 @@ impl ClusterFixture {
             client,
             sent: Vec::new(),
             answered: None,
+            outcomes: Vec::new(),
             row: SlotRow::owned_by(OWNER),
             epoch: TableVersion { generation: 0, number: 1 },
             incarnation: INCARNATION,
@@ -112,11 +117,16 @@ impl ClusterFixture {
         self.session.handle(self.now, event, &mut out);
         self.session.handle_timeout(self.now, &mut out);
         for effect in &out {
-            if let Effect::Response {
-                response: ClientResponse::Registered { version, .. }, ..
-            } = effect
-            {
-                self.answered = Some(*version);
+            let Effect::Response { response, .. } = effect else {
+                continue;
+            };
+            match response {
+                ClientResponse::Registered { version, .. } => self.answered = Some(*version),
+                ClientResponse::Gateway(outcome) => self.outcomes.push(Ok(*outcome)),
+                ClientResponse::Refused(refused) => {
+                    self.outcomes.push(Err(refused.refusal.clone()))
+                }
+                _ => {}
             }
         }
         self.sent.extend(out.into_iter().filter_map(|effect| {

@@ -205,3 +205,34 @@ fn a_growing_batch_that_keeps_an_instance_uses_the_room_of_one_that_it_drops() {
     assert!(!node.accepts(id, &[("a", 1), ("d", 9_000)]));
     assert_eq!(node.engine.session().refresh_stats().responses_refused, refused + 1);
 }
+
+/// A provider of `a` and `b`, and a subscriber that has their list.
+fn watched_provider(node: &mut Node) -> ConnectId {
+    let (provider, subscriber) = (node.client(), node.client());
+    assert!(node.accepts(provider, &[("a", 1), ("b", 1)]));
+    node.table.subscribe(subscriber, &read("a"), all(), "list");
+    assert_eq!(node.run(4_000), ["list [ab]", "push [ab]"]);
+    provider
+}
+
+#[test]
+fn no_subscriber_sees_a_part_of_a_refused_batch() {
+    for mut node in small_nodes() {
+        let provider = watched_provider(&mut node);
+
+        node.send(provider, &[("a", 1), ("b", 2), ("c", 1), ("d", LIMIT_BYTES)]);
+
+        let seen = node.run(1_000);
+        assert!(matches!(&seen[..], [refusal] if refusal.starts_with("set: ")), "{seen:?}");
+    }
+}
+
+#[test]
+fn a_subscriber_goes_from_the_old_instances_to_the_new_ones_in_one_push() {
+    let mut node = Node::new();
+    let provider = watched_provider(&mut node);
+
+    node.send(provider, &[("a", 1), ("c", 1), ("d", 1)]);
+
+    assert_eq!(node.run(1_000), ["push [acd]", "set Done"]);
+}

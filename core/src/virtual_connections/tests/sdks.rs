@@ -33,9 +33,9 @@ fn each_list_that_go_or_python_gets_has_a_higher_time_and_a_change_still_wins() 
             &[instance("y")],
             "set",
         );
-        assert_eq!(node.run(100), ["push [xy]", "push [y]", "set Done"]);
+        assert_eq!(node.run(100), ["push [y]", "set Done"]);
 
-        assert_eq!(node.ref_times.len(), 9);
+        assert_eq!(node.ref_times.len(), 8);
         assert!(node.ref_times.is_sorted_by(|a, b| a < b), "{:?}", node.ref_times);
     }
 }

@@ -96,17 +96,26 @@ impl ChangeTracer {
     #[cold]
     fn trace_session_event(&self, now: Now, session: &mut Session, event: &session::Event) {
         match event {
-            session::Event::Request {
-                connect_id,
-                request: ClientRequest::Publisher { info, .. } | ClientRequest::BatchPart(info, _),
-                ..
-            } => {
-                let step = TraceFields {
-                    registration: Some(&info.register_id),
-                    connection: Some(*connect_id),
-                    ..TraceFields::default()
+            session::Event::Request { connect_id, request, .. } => {
+                let trace = |service: &DataInfoId, id: &RegisterId| {
+                    let step = TraceFields {
+                        registration: Some(id),
+                        connection: Some(*connect_id),
+                        ..TraceFields::default()
+                    };
+                    self.log(now, "published", service, step);
                 };
-                self.log(now, "published", &info.data_info_id, step);
+                match request {
+                    ClientRequest::Publisher { info, .. } => {
+                        trace(&info.data_info_id, &info.register_id)
+                    }
+                    ClientRequest::Batch(info, batch) => {
+                        for instance in &batch.instances {
+                            trace(&info.data_info_id, &instance.register_id);
+                        }
+                    }
+                    _ => {}
+                }
             }
             session::Event::FromNode { node, message: peer_message } => {
                 if let PeerPayload::ToSession(message) = &peer_message.content {
@@ -134,7 +143,12 @@ impl ChangeTracer {
             },
             _ => return,
         };
-        if let ToData::Put { publisher, .. } = message {
+        let publishers = match message {
+            ToData::Put { publisher, .. } => std::slice::from_ref(publisher),
+            ToData::Batch { batch, .. } => &batch.stored[..],
+            _ => return,
+        };
+        for publisher in publishers {
             let step = TraceFields {
                 registration: Some(&publisher.register_id),
                 node: Some(node),

@@ -11,7 +11,7 @@ use crate::session::refusal::RefusalReason;
 
 use super::SessionRegistrations;
 use super::ledger::Rollback;
-use super::pending::{PendingResponse, RegistrationAction};
+use super::pending::{PendingResponse, RegistrationAction, ResponseKind};
 use super::unconfirmed::{ChangeKind, Exposure, PutState, RemovalReason, UnconfirmedChange};
 
 impl SessionRegistrations {
@@ -123,11 +123,15 @@ impl SessionRegistrations {
     fn on_limit_reached(
         &mut self,
         token: Token,
-        change: UnconfirmedChange,
+        mut change: UnconfirmedChange,
         bound: OwnerLimit,
         actions: &mut Vec<RegistrationAction>,
     ) {
         let (data_info_id, register_id) = (change.data_info_id, change.register_id);
+        // The rest of its batch stays, so this instance stays too.
+        if let Some(part) = change.pending.take_if(|it| it.kind == ResponseKind::BatchPart) {
+            actions.push(part.refused(data_info_id.clone(), RefusalReason::Unconfirmed));
+        }
         let needs_repair = change.exposure > Exposure::Previous || change.pending.is_none();
         let mut next = change.next.and_then(|next| self.changes.find(next));
         if needs_repair && let Some(next) = &mut next {
@@ -147,13 +151,10 @@ impl SessionRegistrations {
         }
         // The client was already answered and will not retry. So the change is resent as after a
         // timeout, until the owner has room.
-        let (retry_token, is_partial) = (self.changes.next_token(), change.is_partial);
+        let retry_token = self.changes.next_token();
         if self.ledger.replace_token(&data_info_id, &register_id, token, retry_token) {
             let kind = ChangeKind::resent(PutState::AwaitingRoom);
             self.changes.insert(retry_token, &data_info_id, register_id, kind, None);
-            if let Some(retry) = self.changes.find(retry_token) {
-                retry.is_partial = is_partial;
-            }
         }
     }
 

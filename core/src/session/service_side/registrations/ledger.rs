@@ -169,7 +169,7 @@ impl ClaimLedger {
     }
 
     /// Records a claim. If it becomes active, it must be sent to the owner with `token`. A claim
-    /// that exceeds a limit is not recorded. One that `is_partial` gets no room from other claims.
+    /// that exceeds a limit is not recorded. One that `is_admitted` with its batch needs no room.
     ///
     /// Replaces `data_info_id` with this core's instance, so that later comparisons need only the
     /// pointer.
@@ -179,10 +179,13 @@ impl ClaimLedger {
         data_info_id: &mut DataInfoId,
         publisher: &Arc<Publisher>,
         token: Token,
-        is_partial: bool,
+        is_admitted: bool,
     ) -> Result<ClaimOutcome, RefusalReason> {
         self.try_claim(data_info_id, publisher, token, Allowance::default()).or_else(|refusal| {
-            let service = self.services.get(data_info_id).filter(|_| !is_partial).ok_or(refusal)?;
+            if is_admitted {
+                return self.try_claim(data_info_id, publisher, token, Allowance::UNLIMITED);
+            }
+            let service = self.services.get(data_info_id).ok_or(refusal)?;
             let unused = |size: fn(&Publisher) -> usize| {
                 ReplacedRoom::measure(publisher, service.claims(), size).unused()
             };
@@ -237,9 +240,7 @@ impl ClaimLedger {
             None => check_room(&mut self.share, allowance.bytes, bytes)?,
         }
         let before = registration.memory_bytes();
-        let active = registration.is_refused()
-            || registration.publisher.precedence.session_key()
-                <= publisher.precedence.session_key();
+        let active = registration.yields_to(publisher);
         let previous = registration.take_displaced(connect_id);
         if active {
             let other_token = std::mem::replace(&mut registration.last_token, token);
@@ -344,6 +345,11 @@ impl ClaimLedger {
         }
     }
 
+    /// The ring hashes of a slot. `None` on a standalone node.
+    pub(super) fn hashes(&self, slot: Slot) -> Option<RangeInclusive<u64>> {
+        Some(self.sums.slot_count()?.hashes(slot))
+    }
+
     /// The digest of the active claims in a slot.
     pub(super) fn digest(&self, slot: Slot) -> ClaimDigest {
         let digest = self.sums.get(slot);
@@ -418,7 +424,7 @@ impl ClaimLedger {
             Entry::Vacant(entry) => {
                 let data_info_id = entry.key().clone();
                 let of_service = service_bytes(&data_info_id);
-                check_room(&mut self.share, 0, of_service + bytes)?;
+                check_room(&mut self.share, allowance.bytes, of_service + bytes)?;
                 self.share.replace(0, of_service);
                 self.index.add(&data_info_id);
                 entry.insert(ServiceRegistrations::new(data_info_id))

@@ -7,7 +7,7 @@ use crate::cluster::exchange::{ToData, Token};
 use crate::history::CauseHint;
 use crate::limits;
 use crate::model::names::{CoreId, DataInfoId, RegisterId};
-use crate::session::core_message::{BatchRole, CountChange, RequestOrigin, ServiceRefusal};
+use crate::session::core_message::{CountChange, RequestOrigin, ServiceRefusal};
 use crate::session::refusal::RefusalReason;
 
 /// A request that has not been answered yet.
@@ -19,8 +19,17 @@ pub(in crate::session) struct PendingResponse {
     pub(in crate::session) count_change: CountChange,
     /// The number of resend intervals that the request has waited.
     pub(super) intervals: u8,
-    /// It belongs to a batch that sends only its changed instances.
-    pub(in crate::session) is_partial: bool,
+    pub(in crate::session) kind: ResponseKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::session) enum ResponseKind {
+    /// The response echoes the request.
+    Single,
+    /// It counts toward the response to a recorded batch.
+    BatchPart,
+    /// A deregistration without a claim has found a lease at the owner.
+    LeaseEndedAtOwner,
 }
 
 impl PendingResponse {
@@ -35,8 +44,12 @@ impl PendingResponse {
             version,
             count_change: CountChange::Unchanged,
             intervals: 0,
-            is_partial: false,
+            kind: ResponseKind::Single,
         }
+    }
+
+    pub(in crate::session) fn for_part(origin: RequestOrigin, register_id: RegisterId) -> Self {
+        Self { kind: ResponseKind::BatchPart, ..Self::new(origin, register_id, 0) }
     }
 
     /// How long the request has waited, in whole resend intervals.
@@ -61,12 +74,12 @@ impl PendingResponse {
         data_info_id: DataInfoId,
         refusal: RefusalReason,
     ) -> RegistrationAction {
-        if self.is_partial && !refusal.is_stored() {
-            let (version, count_change) = (BatchRole::NO_ROOM_VERSION, CountChange::Unchanged);
-            return Self { version, count_change, ..self }.accepted();
-        }
         let mut denied = ServiceRefusal::new(data_info_id, refusal);
-        if denied.refusal == RefusalReason::Unconfirmed {
+        let is_kept = match self.kind {
+            ResponseKind::BatchPart => denied.refusal.is_stored(),
+            _ => denied.refusal == RefusalReason::Unconfirmed,
+        };
+        if is_kept {
             denied.count_change = self.count_change;
         }
         RegistrationAction::Respond { pending: self, outcome: Err(Box::new(denied)) }

@@ -128,7 +128,10 @@ impl SessionRegistrations {
 
     /// Rebuilds the message of an unconfirmed change from the current state. Returns `None` if the
     /// registration was removed or resent meanwhile, which is a pending change of its own.
-    pub(super) fn rebuild_message(&mut self, token: Token) -> Option<ToData> {
+    pub(in crate::session::service_side) fn rebuild_message(
+        &mut self,
+        token: Token,
+    ) -> Option<ToData> {
         let unconfirmed = self.changes.find(token)?;
         let data_info_id = unconfirmed.data_info_id.clone();
         let register_id = unconfirmed.register_id.clone();

@@ -190,6 +190,13 @@ impl RegistrationClaims {
         !matches!(self.last_token, CONFIRMED | REFUSED) && !is_unconfirmed(self.last_token)
     }
 
+    /// Whether the claim of another connection becomes the active one.
+    #[inline]
+    pub(super) fn yields_to(&self, claim: &Publisher) -> bool {
+        self.is_refused()
+            || self.publisher.precedence.session_key() <= claim.precedence.session_key()
+    }
+
     fn has_id(&self, register_id: &RegisterId) -> bool {
         self.publisher.register_id == *register_id
     }

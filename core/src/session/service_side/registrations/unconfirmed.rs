@@ -10,7 +10,7 @@
 //! | | A lease is renewed, and its claim is due for a check | `Check` |
 //! | `Withheld` | Its claim becomes active | `Sent`, under another token |
 //! | `Check` | The session takes another incarnation | `Sent` |
-//! | any | The owner has no room, and no request waits | `AwaitingRoom`, under another token |
+//! | any | The owner has no room, and no request or only a recorded batch waits | `AwaitingRoom`, under another token |
 //! | `AwaitingRoom` | Its timeout | `Sent` |
 //! | any | The owner has no room for a repeated change, and a request waits | `Sent`, under another token |
 //! | any | The owner has no room otherwise | The end; the previous claim is restored |
@@ -54,8 +54,6 @@ pub(super) struct UnconfirmedChange {
     /// The number of timeouts since the change was last sent.
     pub(super) timeouts: u32,
     pub(super) exposure: Exposure,
-    /// It may not use the room of its connection's other claims, even after its request has timed out.
-    pub(super) is_partial: bool,
 }
 
 /// The content of a change.
@@ -218,7 +216,6 @@ impl UnconfirmedChanges {
             kind,
             next: None,
             predecessor: None,
-            is_partial: pending.as_ref().is_some_and(|it| it.is_partial),
             pending,
             timeouts: 0,
             exposure: Exposure::Previous,

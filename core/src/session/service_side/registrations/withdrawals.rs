@@ -7,12 +7,13 @@ use crate::model::publisher::{Holder, Precedence};
 use crate::session::core_message::CountChange;
 
 use super::SessionRegistrations;
-use super::pending::{PendingResponse, RegistrationAction};
+use super::pending::{PendingResponse, RegistrationAction, ResponseKind};
 use super::unconfirmed::{ChangeKind, RemovalReason};
 
 impl SessionRegistrations {
     /// Withdraws one connection's claim on an id. A claim of another connection takes over in the
-    /// same change. A deregistration is answered when the owner has it.
+    /// same change. A deregistration is answered when the owner has it, and the token of that change
+    /// is returned.
     pub(in crate::session::service_side) fn withdraw(
         &mut self,
         wall_ms: u64,
@@ -21,7 +22,7 @@ impl SessionRegistrations {
         holder: Holder,
         cause: Cause,
         actions: &mut Vec<RegistrationAction>,
-    ) {
+    ) -> Option<Token> {
         let (connect_id, id) = (holder.connect_id, pending.register_id.clone());
         let claims = self.ledger.claim_count(connect_id);
         self.ledger.unindex_claim(connect_id, &service, &id);
@@ -31,7 +32,7 @@ impl SessionRegistrations {
         if cause != Cause::Deregistered {
             actions.push(pending.accepted());
             self.remove_claim(connect_id, service, id, cause.into(), actions);
-            return;
+            return None;
         }
         let through = self.ledger.find(&service, &id).and_then(|registration| {
             let own = registration.claims().find(|it| it.holder.connect_id == connect_id);
@@ -41,8 +42,10 @@ impl SessionRegistrations {
         let own = self.remove_claim(connect_id, service.clone(), id.clone(), cause.into(), actions);
         if let Some(change) = own.and_then(|token| self.changes.find(token)) {
             change.pending = Some(pending);
+            own
         } else if self.ledger.find(&service, &id).is_some() {
             actions.push(pending.accepted());
+            None
         } else {
             // The client may have registered at another node, and lost it.
             let removal = Removal {
@@ -65,6 +68,7 @@ impl SessionRegistrations {
             {
                 removal.precedence = Precedence::unversioned_at(wall_ms);
             }
+            Some(token)
         }
     }
 
@@ -75,7 +79,9 @@ impl SessionRegistrations {
         id: &RegisterId,
     ) {
         for pending in self.changes.unclaimed_requests(service, id) {
-            pending.version = Precedence::LOWEST.version;
+            if pending.kind == ResponseKind::Single {
+                pending.kind = ResponseKind::LeaseEndedAtOwner;
+            }
         }
     }
 

@@ -1,103 +1,193 @@
-//! The check that lets a batch skip its unchanged instances.
+//! A batch is one message to the owner, and enters the ledger only after the verdict.
 
 use super::*;
-use crate::cluster::exchange::{Denial, OwnerLimit};
+use crate::cluster::digest::ClaimDigest;
+use crate::cluster::exchange::{Batch, BatchVerdict, OwnerLimit};
 use crate::history::Cause;
-use crate::session::core_message::BatchRole;
+use crate::session::ClosedBy;
+use crate::session::request::{BatchInstance, BatchRequest};
 
-fn asks_owner(fixture: &mut ClusterFixture, text: &str) -> bool {
-    let boxes = Boxes::from_text(text);
-    let role = BatchRole::Check(Box::new([(RegisterId::new(ID), boxes.clone())]));
-    let info = registration_info("s", ID, 1, ZONE);
-    fixture.request(ClientRequest::BatchPart(info, Box::new((boxes, role))));
-    fixture.put().0.has(Token::PARTIAL)
+const STORED: Result<GatewayOutcome, RefusalReason> = Ok(GatewayOutcome::BatchStored);
+
+impl ClusterFixture {
+    /// The client has the confirmed instance `ID` with the text `x`. Also returns that claim.
+    fn with_instance() -> (Self, Arc<Publisher>) {
+        let mut fixture = Self::publishing();
+        let (_, claim) = fixture.put();
+        fixture.confirm();
+        (fixture, claim)
+    }
+
+    /// Forgets the earlier messages, and sends a batch of ids with their texts.
+    fn send_batch(&mut self, instances: &[(&str, &str)], dropped: &[&str]) {
+        let instances = Vec::from_iter(instances.iter().map(|&(id, text)| BatchInstance {
+            register_id: RegisterId::new(id),
+            zone: ZONE.into(),
+            boxes: Boxes::from_text(text),
+        }));
+        let dropped =
+            Vec::from_iter(dropped.iter().map(|id| (RegisterId::new(id), Cause::Deregistered)));
+        self.sent.clear();
+        let batch = Box::new(BatchRequest { instances, dropped });
+        self.request(ClientRequest::Batch(registration_info("s", ID, 1, ZONE), batch));
+    }
+
+    fn batch(&self) -> (Token, Batch) {
+        let batch = self.sent.iter().rev().find_map(|(_, content)| match content {
+            PeerPayload::ToData(ToData::Batch { token, batch, .. }) => {
+                Some((*token, (**batch).clone()))
+            }
+            _ => None,
+        });
+        batch.expect("a batch was sent")
+    }
+
+    fn decide(&mut self, token: Token, verdict: BatchVerdict) {
+        let verdict = Box::new(verdict);
+        self.reply(ToSession::BatchDone { data_info_id: service("s"), token, verdict });
+    }
+
+    fn requests(&self) -> Vec<&ToData> {
+        let requests = self.sent.iter().filter_map(|(_, content)| match content {
+            PeerPayload::ToData(request) => Some(request),
+            _ => None,
+        });
+        requests.collect()
+    }
+
+    fn resynced_ids(&mut self) -> Vec<RegisterId> {
+        self.resync_to_next().claims.iter().map(|(_, claim)| claim.register_id.clone()).collect()
+    }
+}
+
+fn accepted(listed: Option<ClaimDigest>) -> BatchVerdict {
+    BatchVerdict::Accepted { hidden: Vec::new(), listed }
 }
 
 #[test]
-fn only_a_confirmed_instance_with_the_same_text_can_be_skipped() {
-    let mut fixture = ClusterFixture::publishing();
-    assert!(!asks_owner(&mut fixture, "x"));
+fn a_batch_takes_one_message_without_its_unchanged_instances() {
+    let (mut fixture, kept) = ClusterFixture::with_instance();
 
-    fixture.confirm();
+    fixture.send_batch(&[(ID, "x"), ("a", "y"), ("b", "y")], &[]);
+    let (token, batch) = fixture.batch();
+    let listed = batch.stored.iter().chain([&kept]).map(Arc::as_ref).collect();
+    fixture.decide(token, accepted(Some(listed)));
 
-    assert!(!asks_owner(&mut fixture, "y"));
-    assert!(asks_owner(&mut fixture, "x"));
+    assert_eq!((batch.stored.len(), batch.keeps_others), (2, true));
+    assert_eq!(fixture.requests().len(), 1);
+    assert_eq!(fixture.outcomes, [STORED]);
 }
 
 #[test]
-fn a_refused_or_removed_instance_cannot_be_skipped() {
-    let mut hidden = ClusterFixture::publishing();
-    let (token, claim) = hidden.put();
-    let refused = Some(Denial::Removed(claim.precedence.lowest_superseding()));
-    hidden.reply(ToSession::Done { token, refused });
-    assert!(!asks_owner(&mut hidden, "x"));
+fn an_unchanged_instance_is_repeated_unless_the_owner_lists_it() {
+    for listed in [None, Some(ClaimDigest::default())] {
+        let (mut fixture, _) = ClusterFixture::with_instance();
+        fixture.send_batch(&[(ID, "x"), ("a", "y")], &[]);
 
-    let mut removed = ClusterFixture::publishing();
-    removed.confirm();
+        fixture.decide(fixture.batch().0, accepted(listed));
+
+        assert_eq!(fixture.put().1.register_id, RegisterId::new(ID));
+        assert_eq!(fixture.outcomes, []);
+        fixture.confirm();
+        assert_eq!(fixture.outcomes, [STORED]);
+    }
+}
+
+#[test]
+fn only_a_confirmed_instance_with_the_same_text_is_omitted() {
+    let (changed, _) = ClusterFixture::with_instance();
+    let (mut removed, _) = ClusterFixture::with_instance();
     removed.request(ClientRequest::Withdraw(registration_info("s", ID, 1, ZONE), Cause::Operator));
-    assert!(!asks_owner(&mut removed, "x"));
-}
 
-fn add_instance(fixture: &mut ClusterFixture) {
-    let part = Box::new((Boxes::from_text("y"), BatchRole::Addition));
-    fixture.request(ClientRequest::BatchPart(registration_info("s", "added", 1, ZONE), part));
-}
+    for (mut fixture, text) in [(ClusterFixture::publishing(), "x"), (changed, "y"), (removed, "x")]
+    {
+        fixture.send_batch(&[(ID, text)], &[]);
 
-#[test]
-fn a_check_takes_one_message_and_passes_only_if_the_same_owner_lists_every_claim() {
-    // An owner with release 0.6.0 reports no claims.
-    let cases = [
-        (Some(2), OWNER, BatchRole::PASSED_VERSION),
-        (Some(1), OWNER, 1),
-        (None, OWNER, 1),
-        (Some(2), NEXT, 1),
-    ];
-    for (listed, owner, version) in cases {
-        let mut fixture = ClusterFixture::publishing();
-        let (_, first) = fixture.put();
-        fixture.confirm();
-        add_instance(&mut fixture);
-        let claims = [first, fixture.put().1];
-        fixture.confirm();
-        fixture.sent.clear();
-        fixture.answered = None;
-
-        assert!(asks_owner(&mut fixture, "x"));
-        assert_eq!(fixture.sent.len(), 1);
-        if owner == NEXT {
-            fixture.hand_over(None);
-        }
-        let (sent, _) = fixture.put();
-        let token = listed.map_or(sent, |count| sent.with_listed(claims.iter().take(count)));
-        fixture.reply(ToSession::Done { token, refused: None });
-
-        assert_eq!(fixture.answered, Some(version), "{listed:?} at {owner:?}");
+        assert_eq!(fixture.batch().1.stored.len(), 1);
     }
 }
 
 #[test]
-fn the_checksum_never_changes_the_index_of_a_token() {
-    let claims = [ClusterFixture::publishing().put().1];
-    for (index, has_room) in [(0xffff, true), (0x1_0000, false)] {
-        let marked = Token(index | Token::PARTIAL).with_listed(claims.iter());
+fn a_refused_batch_has_nothing_to_undo() {
+    let (mut fixture, _) = ClusterFixture::with_instance();
+    let bytes = fixture.session.refresh_stats().published_bytes;
+    fixture.send_batch(&[("a", "y"), ("b", "y")], &[ID]);
 
-        assert_eq!(marked.has(Token::ALL_LISTED), has_room);
-        assert_eq!(marked.without_batch_marks(), Token(index));
-    }
+    fixture.decide(fixture.batch().0, BatchVerdict::Refused(OwnerLimit::Zones));
+
+    assert_eq!(fixture.outcomes, [Err(RefusalReason::TooManyZones)]);
+    assert_eq!(fixture.requests().len(), 1);
+    assert_eq!(fixture.session.refresh_stats().published_bytes, bytes);
+    assert_eq!(fixture.resynced_ids(), [RegisterId::new(ID)]);
 }
 
 #[test]
-fn an_addition_that_is_retried_after_a_timeout_still_needs_free_room() {
-    let mut fixture = ClusterFixture::publishing();
-    fixture.confirm();
-    add_instance(&mut fixture);
-    let (token, _) = fixture.put();
-    fixture.advance(2 * limits::REGISTRATION_RESPONSE_TIMEOUT);
-    let refused = Some(Denial::NoRoom(OwnerLimit::List { bytes_max: 1 }));
-    fixture.reply(ToSession::Done { token, refused });
-    fixture.sent.clear();
+fn a_resync_has_a_proposed_batch_whole_and_outdates_its_refusal() {
+    let (mut fixture, _) = ClusterFixture::with_instance();
+    fixture.send_batch(&[("a", "y"), ("b", "y")], &[ID]);
+    let (first, _) = fixture.batch();
 
-    fixture.hand_over(None);
+    assert_eq!(fixture.resynced_ids(), ["a", "b"].map(RegisterId::new));
+    fixture.decide(first, BatchVerdict::Refused(OwnerLimit::Zones));
 
-    assert!(fixture.put().0.has(Token::PARTIAL));
+    assert_eq!(fixture.outcomes, []);
+}
+
+#[test]
+fn a_digest_counts_a_proposed_batch_as_accepted() {
+    let (mut fixture, _) = ClusterFixture::with_instance();
+    fixture.send_batch(&[("a", "y"), ("b", "y")], &[ID]);
+    let expected: ClaimDigest = fixture.batch().1.stored.iter().map(Arc::as_ref).collect();
+
+    fixture.hand_over(Some(OWNER));
+
+    let slot = fixture.table().slot_of(&service("s"));
+    assert!(fixture.sent.iter().any(
+        |(_, content)| matches!(content, PeerPayload::Digests(digests) if digests.get(slot) == expected)
+    ));
+}
+
+#[test]
+fn a_batch_that_times_out_stays_with_the_session() {
+    let (mut fixture, _) = ClusterFixture::with_instance();
+    fixture.send_batch(&[("a", "y"), ("b", "y")], &[ID]);
+
+    fixture.advance(limits::REGISTRATION_RESPONSE_TIMEOUT);
+
+    assert_eq!(fixture.session.refresh_stats().refused_unconfirmed, 1);
+    assert_eq!(fixture.resynced_ids(), ["a", "b"].map(RegisterId::new));
+}
+
+#[test]
+fn the_close_of_its_connection_removes_a_proposed_batch() {
+    let (mut fixture, _) = ClusterFixture::with_instance();
+    fixture.send_batch(&[(ID, "x"), ("a", "y")], &[]);
+
+    fixture.handle(Event::Closed { connect_id: fixture.client, closed_by: ClosedBy::Client });
+
+    let requests = fixture.requests();
+    assert_eq!(requests.iter().filter(|it| matches!(it, ToData::Remove { .. })).count(), 2);
+    assert_eq!(fixture.session.refresh_stats().published_bytes, 0);
+}
+
+#[test]
+fn the_close_of_an_older_connection_waits_for_the_verdict_on_the_newer_one() {
+    for is_accepted in [true, false] {
+        let (mut fixture, _) = ClusterFixture::with_instance();
+        let (older, address) = (fixture.client, ([10, 0, 0, 1], 4001).into());
+        fixture.client.slot += 1;
+        let connect_id = fixture.client;
+        fixture.handle(Event::Opened { connect_id, stamp: 10, peer: address, local: address });
+        fixture.send_batch(&[(ID, "x"), ("a", "y")], &[]);
+
+        fixture.handle(Event::Closed { connect_id: older, closed_by: ClosedBy::Client });
+        assert!(!fixture.requests().iter().any(|it| matches!(it, ToData::Remove { .. })));
+        let refused = BatchVerdict::Refused(OwnerLimit::Zones);
+        fixture.decide(fixture.batch().0, if is_accepted { accepted(None) } else { refused });
+
+        let Some(ToData::Remove { removal, .. }) = fixture.requests().pop() else {
+            panic!("the removal follows the verdict");
+        };
+        assert_eq!(removal.successor.is_some(), is_accepted);
+    }
 }

@@ -1,5 +1,6 @@
 //! gRPC clients on two nodes compete for a short list, with overlapping batches that share addresses.
 //! After each round, the list must have the instances of each client's last accepted call, and no others.
+//! It must never have had an instance of a refused call.
 //! That also holds for batches that keep some instances, while links break and the owner crashes.
 
 use std::collections::BTreeMap;
@@ -10,6 +11,8 @@ use rollcall_core::auth::Permission;
 use rollcall_core::cluster::digest::ClaimDigest;
 use rollcall_core::gateway::{Caller, Guard, Protocol, RefusalKind};
 use rollcall_core::model::names::ConnectId;
+use rollcall_core::model::version::DatumVersion;
+use rollcall_core::older_peers::TYPED_PROTOCOL;
 use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::support::tables::Seed;
 
@@ -32,19 +35,24 @@ struct Contender {
     accepted: Vec<Instance>,
 }
 
+/// The host and the weight of each instance.
+type Listed = Vec<(String, f64)>;
+
 /// Builds the next batch of the client with this number.
 type BatchSource = fn(&mut SimWorld, usize, &Contender) -> Vec<Instance>;
 
 pub(crate) fn run_refusals(seed: u64) -> Result<(), String> {
-    run_rounds(seed, |world, number, _| world.random_batch(number))
+    run_rounds(seed, TYPED_PROTOCOL, |world, number, _| world.random_batch(number))
 }
 
 /// Like [`run_refusals`], with batches that repeat accepted instances.
 pub(crate) fn run_partial_refusals(seed: u64) -> Result<(), String> {
-    run_rounds(seed, |world, number, client| {
-        let changed = world.random_batch(number);
-        world.keep_some(client, changed)
-    })
+    run_rounds(seed, TYPED_PROTOCOL, SimWorld::partial_batch)
+}
+
+/// Like [`run_partial_refusals`], on links that carry no batch, so that a refused one must be undone.
+pub(crate) fn run_refusals_on_older_links(seed: u64) -> Result<(), String> {
+    run_rounds(seed, TYPED_PROTOCOL - 1, SimWorld::partial_batch)
 }
 
 /// The clients use the nodes that do not own the service at first. Their batches always fit.
@@ -86,8 +94,9 @@ fn settled_world(seed: u64) -> Result<SimWorld, String> {
     Ok(world)
 }
 
-fn run_rounds(seed: u64, source: BatchSource) -> Result<(), String> {
+fn run_rounds(seed: u64, link_protocol: u8, source: BatchSource) -> Result<(), String> {
     let mut world = settled_world(seed)?;
+    world.link_protocol = link_protocol;
     let mut clients = NODE_OF_CLIENT.map(|node| world.open_contender(node));
     for _ in 0..ROUNDS {
         world.contend(&mut clients, source, |_| {})?;
@@ -111,7 +120,7 @@ impl SimWorld {
         fault: impl FnOnce(&mut Self),
     ) -> Result<(), String> {
         clients.iter().for_each(|it| self.send_to(it.target, GatewayInput::HealthCheck(it.id)));
-        let mut calls = Vec::new();
+        let (mut calls, mut ever_listed) = (Vec::new(), Vec::new());
         for _ in 0..CALLS_PER_ROUND {
             let client = self.fleet.random.index(clients.len());
             self.fleet.last_ticket += 1;
@@ -119,13 +128,13 @@ impl SimWorld {
             self.send_batch(&clients[client], &batch);
             calls.push((self.fleet.last_ticket, client, batch));
             if self.fleet.random.chance(300) {
-                self.tick(TICK)?;
+                self.tick_and_watch(&mut ever_listed)?;
             }
         }
         fault(self);
         let ends_at = self.now.monotonic + ROUND_TIME;
         while self.now.monotonic < ends_at {
-            self.tick(TICK)?;
+            self.tick_and_watch(&mut ever_listed)?;
         }
         let results = BTreeMap::from_iter(self.fleet.inbox.drain(..).filter_map(|it| match it {
             Delivery::Response(ticket, result, _) => Some((ticket, result)),
@@ -136,12 +145,36 @@ impl SimWorld {
             self.log(|| format!("contender {client} gets {result:?} for {:?}", versions(&batch)));
             match result {
                 Some(Ok(_)) => clients[client].accepted = batch,
-                Some(Err(it)) if matches!(it.kind, RefusalKind::Busy | RefusalKind::TooLarge) => {}
+                Some(Err(it)) if matches!(it.kind, RefusalKind::Busy | RefusalKind::TooLarge) => {
+                    let weight = 1_000.0 + ticket as f64;
+                    let was_listed =
+                        ever_listed.iter().flat_map(|it| &it.1).any(|it| it.1 == weight);
+                    if was_listed && self.link_protocol >= TYPED_PROTOCOL {
+                        self.report(format!("a part of the refused call {ticket} was listed"));
+                    }
+                }
                 _ => self
                     .report(format!("call {ticket} is neither accepted nor refused: {result:?}")),
             }
         }
         Ok(())
+    }
+
+    /// Records each version of the owner's list.
+    fn tick_and_watch(&mut self, lists: &mut Vec<(DatumVersion, Listed)>) -> Result<(), String> {
+        self.tick(TICK)?;
+        let service = &self.fleet.services[0];
+        if let Some(datum) = self.shard_of(service).and_then(|it| it.datum(service))
+            && lists.last().is_none_or(|(version, _)| *version != datum.version())
+        {
+            lists.push((datum.version(), self.listed_instances()));
+        }
+        Ok(())
+    }
+
+    fn partial_batch(&mut self, number: usize, client: &Contender) -> Vec<Instance> {
+        let changed = self.random_batch(number);
+        self.keep_some(client, changed)
     }
 
     /// The weight of each instance identifies the call.
@@ -196,13 +229,17 @@ impl SimWorld {
         self.send_to(target, GatewayInput::HealthCheck(id));
     }
 
-    fn check_contenders(&mut self, clients: &[Contender]) {
+    fn listed_instances(&self) -> Listed {
         let service = &self.fleet.services[0];
         let datum = self.shard_of(service).and_then(|it| it.datum(service));
         let publishers = datum.into_iter().flat_map(|it| it.publishers().iter());
         let texts = publishers.flat_map(|it| it.boxes.texts().flatten());
         let listed = Vec::from_iter(texts.filter_map(|it| Instance::parse(&it.to_string_lossy())));
-        let listed = versions(&listed);
+        versions(&listed)
+    }
+
+    fn check_contenders(&mut self, clients: &[Contender]) {
+        let listed = self.listed_instances();
         let accepted = Vec::from_iter(clients.iter().flat_map(|it| versions(&it.accepted)));
         if listed.iter().any(|it| !accepted.contains(it))
             || accepted.iter().any(|(host, _)| listed.iter().all(|it| it.0 != *host))
@@ -212,7 +249,6 @@ impl SimWorld {
     }
 }
 
-/// The host and the weight of each instance.
-fn versions(instances: &[Instance]) -> Vec<(String, f64)> {
+fn versions(instances: &[Instance]) -> Listed {
     instances.iter().map(|it| (it.ip.clone(), it.weight)).collect()
 }

@@ -1,14 +1,15 @@
 //! The limits that a claim must meet: its connection's count, and the node's memory budget.
 
 use crate::limits;
-use crate::model::names::{ConnectId, DataInfoId};
-use crate::model::publisher::Publisher;
+use crate::model::names::{ConnectId, DataInfoId, RegisterId};
+use crate::model::publisher::{OVERHEAD_BYTES, Publisher};
 use crate::protocol::instance_text::bytes_without_health;
+use crate::session::core_message::BatchCall;
 use crate::session::refusal::RefusalReason;
 use crate::support::budget::BudgetShare;
 use crate::support::tables::SeededMap;
 
-use super::ClaimSet;
+use super::{ClaimLedger, ClaimSet};
 
 /// The memory of a service besides its name and publishers: its table entries in the session and
 /// the owner.
@@ -19,6 +20,60 @@ const SERVICE_BYTES: usize = 400;
 pub(super) struct Allowance {
     pub(super) claims: usize,
     pub(super) bytes: usize,
+}
+
+impl Allowance {
+    pub(super) const UNLIMITED: Self = Self { claims: usize::MAX, bytes: usize::MAX };
+}
+
+impl ClaimLedger {
+    /// Checks the limits for the claims that a connection has after a batch. Takes the memory for their
+    /// growth from the budget, and returns its size.
+    pub(in super::super) fn reserve_for(
+        &mut self,
+        call: &BatchCall,
+    ) -> Result<usize, RefusalReason> {
+        let (service, connection) = (&call.data_info_id, call.origin.connect_id);
+        let own_claim = |id: &RegisterId| {
+            self.find(service, id)?.claims().find(|claim| claim.holder.connect_id == connection)
+        };
+        // A change of health needs no room.
+        let size = |claim: &Publisher| OVERHEAD_BYTES + bytes_without_health(claim);
+        let (mut added_bytes, mut freed_bytes) = (0, 0);
+        let mut count = self.claim_count(connection);
+        for instance in &call.instances {
+            added_bytes += size(instance);
+            if let Some(own) = own_claim(&instance.register_id) {
+                freed_bytes += size(own);
+                continue;
+            }
+            count += 1;
+            if let Some(claims) = self.find(service, &instance.register_id) {
+                claims.check_claims()?;
+            }
+        }
+        for own in call.dropped.iter().filter_map(|(id, _)| own_claim(id)) {
+            (count, freed_bytes) = (count.saturating_sub(1), freed_bytes + size(own));
+        }
+        if count > self.claim_count(connection).max(limits::REGISTRATIONS_PER_CONNECTION_MAX) {
+            return Err(RefusalReason::TooManyRegistrations);
+        }
+        if !call.instances.is_empty() && !self.services.contains_key(service) {
+            if self.services.len() >= limits::SERVICES_PER_CORE_MAX {
+                return Err(RefusalReason::TooManyServices);
+            }
+            added_bytes += service_bytes(service);
+        }
+        check_room(&mut self.share, freed_bytes, added_bytes)?;
+        let growth = added_bytes.saturating_sub(freed_bytes);
+        self.share.replace(0, growth);
+        Ok(growth)
+    }
+
+    /// Returns the memory that [`Self::reserve_for`] has taken.
+    pub(in super::super) fn release(&mut self, bytes: usize) {
+        self.share.replace(bytes, 0);
+    }
 }
 
 /// Checks that the connection may have one more claim.
