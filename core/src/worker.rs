@@ -207,7 +207,6 @@ impl<R> WorkerMachine<R> {
             }
             ToCore::Topology(topology) => {
                 self.peers.on_topology(host, &topology);
-                gateway::update(host, |it| it.set_older_peers(topology.has_older_sessions));
                 self.probe_rounds.on_topology(topology);
             }
             ToCore::Drain(duration) => self.departures.drain(host, duration),

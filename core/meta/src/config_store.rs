@@ -16,7 +16,6 @@ mod queue;
 mod refusal;
 mod sharing;
 mod store;
-mod support;
 mod version;
 mod write;
 
@@ -34,7 +33,6 @@ pub use refusal::{
 };
 pub(super) use sharing::shared;
 pub use store::ConfigStore;
-pub use support::NodeSupport;
 pub use version::{
     ConfigVersion, EntrySummary, HistoryCursor, VersionPage, VersionQuery, VersionSummary,
 };

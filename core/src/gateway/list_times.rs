@@ -53,15 +53,13 @@ impl ListTimes {
 pub(crate) struct ListClock {
     /// What the wall clock lacks to agree with the other nodes.
     pub(crate) correction_ms: i64,
-    /// Another session node sends every list with its own time.
-    pub(crate) has_older_peers: bool,
     /// The latest reading that did not follow a step back.
     highest: Now,
 }
 
 impl ListClock {
     pub(crate) fn new(now: Now) -> Self {
-        Self { correction_ms: 0, has_older_peers: false, highest: now }
+        Self { correction_ms: 0, highest: now }
     }
 
     /// The time on a node with peers.

@@ -278,7 +278,6 @@ impl<H: GatewayHost> GatewayTable<H> {
         };
         times.is_confirmed = true;
         if times.has_list()
-            && !self.list_clock.has_older_peers
             && let Some(connection) = self.connections.open_mut(call.connection)
         {
             let accepted_at = self.now.monotonic;

@@ -22,11 +22,6 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.list_clock.correction_ms = correction_ms;
     }
 
-    /// Stops or resumes the use of the current time. It would go back for a client that moves to an older node.
-    pub(crate) fn set_older_peers(&mut self, has_older_peers: bool) {
-        self.list_clock.has_older_peers = has_older_peers;
-    }
-
     /// Takes a reading of the wall clock. Even an idle core needs a recent one when that clock is set back.
     pub(crate) fn observe_clock(&mut self, now: Now) {
         self.list_clock.steady_ms(now);
@@ -111,11 +106,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     /// The current time, if a list with this version may have it.
     fn current_time_for(&mut self, version: DatumVersion) -> Option<u64> {
         version.issued_ms()?;
-        if version.is_degraded()
-            || self.list_clock.has_older_peers
-            || self.condition.is_cut_off
-            || self.may_be_deposed()
-        {
+        if version.is_degraded() || self.condition.is_cut_off || self.may_be_deposed() {
             return None;
         }
         let has_peers = self.homes().peers().next().is_some();

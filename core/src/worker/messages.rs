@@ -44,8 +44,6 @@ pub struct ClusterTopology {
     pub labels: NodeLabels,
     /// How long the publishers of a session node that is not listed any more stay.
     pub grace: Duration,
-    /// A session node runs a release that does not give first lists the current time.
-    pub has_older_sessions: bool,
 }
 
 /// `name (address)` of each node, for log messages.

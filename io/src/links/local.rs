@@ -69,20 +69,6 @@ impl LinkEndpoint {
         }
     }
 
-    /// Refuses the peers below this protocol version from now on, and closes their links.
-    pub fn require_protocol(&self, lowest: u8) {
-        let mut identity = lock(&self.identity);
-        if identity.protocols.lowest < lowest {
-            identity.protocols.lowest = lowest;
-            drop(identity);
-            self.recheck_links();
-        }
-    }
-
-    pub(super) fn lowest_protocol(&self) -> u8 {
-        lock(&self.identity).protocols.lowest
-    }
-
     /// Sets the incarnation for future handshakes, after this running node was declared dead.
     pub fn set_incarnation(&self, incarnation: u64) {
         lock(&self.identity).incarnation = incarnation;

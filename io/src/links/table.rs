@@ -8,9 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rollcall_cluster::limits;
-use rollcall_cluster::link::{
-    DialTarget, Hello, LinkPurpose, LinkRefusal, LinkRefusalReason, NodeIdentity,
-};
+use rollcall_cluster::link::{DialTarget, Hello, LinkPurpose, LinkRefusal, LinkRefusalReason};
 use rollcall_cluster::send_queue::Backlog;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::NodeId;
@@ -99,8 +97,6 @@ pub struct LinkTable {
 struct ActiveLinks {
     next: u64,
     up: BTreeMap<u64, Arc<LinkRecord>>,
-    /// Each peer as of its latest link, which may have ended.
-    peers: BTreeMap<NodeId, NodeIdentity>,
     /// The traffic of the links that have ended.
     ended: LinkCounts,
 }
@@ -132,11 +128,6 @@ impl LinkTable {
     pub fn links(&self) -> Vec<LinkInfo> {
         let links = self.lock();
         links.up.values().map(|record| record.info()).collect()
-    }
-
-    /// The identity of a node on its latest link to this process, even if it is down.
-    pub fn last_identity(&self, node: NodeId) -> Option<NodeIdentity> {
-        self.lock().peers.get(&node).cloned()
     }
 
     /// The links that lead to their peer without a relay.
@@ -223,7 +214,6 @@ impl LinkTable {
                 return Err(LinkRejected::Twin(LinkRefusal::duplicate_node_id(other, identity)));
             }
         }
-        links.remember(identity);
         let number = links.next;
         links.next += 1;
         let now = Clock::monotonic();
@@ -268,15 +258,6 @@ fn count(counts: &[AtomicU64; LinkRefusalReason::ALL.len()], reason: LinkRefusal
 }
 
 impl ActiveLinks {
-    /// Records a peer. When there are too many, those without a link are forgotten.
-    fn remember(&mut self, identity: &NodeIdentity) {
-        if self.peers.len() >= 2 * limits::NODES_MAX {
-            let linked = self.up.values().map(|record| &record.info.hello.identity);
-            self.peers = linked.map(|it| (it.node, it.clone())).collect();
-        }
-        self.peers.insert(identity.node, identity.clone());
-    }
-
     /// The links to `node`. A connection that it opened to a relay or as a probe is not one.
     fn to(&self, node: NodeId) -> impl Iterator<Item = &Arc<LinkRecord>> {
         self.up.values().filter(move |record| {

@@ -1,4 +1,4 @@
-//! A node refuses a cluster that is older than 0.6.0, but a stray node of such a release stops nothing.
+//! A node refuses a cluster that is older than 0.7.0, but a stray node of such a release stops nothing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,7 +24,7 @@ fn wall_ms() -> u64 {
     u64::try_from(now.as_millis()).expect("a clock")
 }
 
-/// The hello of a node that runs 0.5.0.
+/// The hello of a node that runs 0.6.0.
 fn old_hello(address: SocketAddr) -> Hello {
     let identity = NodeIdentity {
         cluster: "prod".into(),
@@ -34,7 +34,7 @@ fn old_hello(address: SocketAddr) -> Hello {
         name: "old-node".into(),
         incarnation: 9,
         roles: Roles::ALL,
-        protocols: ProtocolRange { lowest: 1, highest: 8 },
+        protocols: ProtocolRange { lowest: 8, highest: 9 },
         advertised: Advertised { links: address.to_string().into(), clients: None },
     };
     Hello {
@@ -90,12 +90,12 @@ fn assert_start_is_refused(options: &Options, directory: &Path) {
     let errors = io::read_to_string(process.stderr.take().expect("it was piped")).expect("text");
 
     assert_eq!(status.code(), Some(UNAVAILABLE), "{errors}");
-    assert!(errors.contains("old-node") && errors.contains("to Rollcall 0.6.0 first"), "{errors}");
+    assert!(errors.contains("old-node") && errors.contains("to Rollcall 0.7.0 first"), "{errors}");
 }
 
 fn wait_for_marker(node: &Rollcall) {
     eventually("the node has recorded its join", || {
-        node.data_dir().join("protocol-9.checked").exists()
+        node.data_dir().join("protocol-10.checked").exists()
     });
 }
 
@@ -177,6 +177,6 @@ fn a_stray_old_node_prevents_neither_a_restart_nor_a_join() {
         nodes[0]
             .log()
             .iter()
-            .any(|line| line.contains("to Rollcall 0.6.0 first") && line.contains("roll it back"))
+            .any(|line| line.contains("to Rollcall 0.7.0 first") && line.contains("roll it back"))
     });
 }

@@ -330,7 +330,6 @@ impl SimWorld {
             incarnation: process.me().incarnation,
             labels: Arc::default(),
             grace: membership.grace(),
-            has_older_sessions: false,
         });
         self.broadcast(node, || ToCore::Topology(Arc::clone(&topology)));
     }

@@ -62,11 +62,11 @@ pub struct ProtocolRange {
 
 impl ProtocolRange {
     /// The versions that this build supports. A release that adds a version raises only `highest`.
-    pub const SUPPORTED: Self = Self { lowest: 9, highest: 12 };
+    pub const SUPPORTED: Self = Self { lowest: 10, highest: 12 };
 
     /// The release that added the lowest supported version. It also supports the version before it, so
     /// a rolling upgrade of an older cluster passes through it.
-    pub const OLDEST_RELEASE: &str = "0.6.0";
+    pub const OLDEST_RELEASE: &str = "0.7.0";
 
     /// Whether all of these versions are below the supported ones.
     pub(super) fn is_retired(self) -> bool {

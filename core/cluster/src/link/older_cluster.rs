@@ -56,9 +56,9 @@ mod tests {
     }
 
     #[test]
-    fn release_0_6_0_and_all_later_ones_are_accepted() {
+    fn release_0_7_0_and_all_later_ones_are_accepted() {
         assert_eq!(OlderCluster::check(&[]), Ok(()));
-        for peer in [peer(8, 9), peer(9, 9), peer(9, u8::MAX)] {
+        for peer in [peer(9, 10), peer(9, 11), peer(10, u8::MAX)] {
             assert!(ProtocolRange::SUPPORTED.negotiate(peer.protocols).is_some());
             assert_eq!(OlderCluster::check(&[peer]), Ok(()));
         }
@@ -67,15 +67,15 @@ mod tests {
     #[test]
     fn a_cluster_with_older_members_is_refused() {
         assert!(OlderCluster::check(&[peer(1, 1)]).is_err());
-        assert!(OlderCluster::check(&[peer(4, 8), peer(8, 9)]).is_err());
-        assert!(OlderCluster::check(&[peer(1, 5), peer(1, 5), peer(8, 9)]).is_err());
+        assert!(OlderCluster::check(&[peer(8, 9), peer(9, 10)]).is_err());
+        assert!(OlderCluster::check(&[peer(1, 5), peer(1, 5), peer(9, 10)]).is_err());
     }
 
     #[test]
     fn an_older_node_that_the_cluster_refuses_is_no_obstacle() {
-        let foreign = NodeIdentity { cluster_id: Some(8), ..peer(1, 8) };
+        let foreign = NodeIdentity { cluster_id: Some(8), ..peer(8, 9) };
 
-        assert_eq!(OlderCluster::check(&[peer(1, 8), peer(9, 9)]), Ok(()));
-        assert_eq!(OlderCluster::check(&[foreign, peer(8, 9)]), Ok(()));
+        assert_eq!(OlderCluster::check(&[peer(8, 9), peer(10, 10)]), Ok(()));
+        assert_eq!(OlderCluster::check(&[foreign, peer(9, 10)]), Ok(()));
     }
 }

@@ -7,7 +7,6 @@ use super::entry::{ConfigEntry, EntryLayout, KeptAttributes};
 use super::entry_set::EntrySet;
 use super::key::ConfigKey;
 use super::refusal::{ConfigPart, ConfigRefusal};
-use super::support::NodeSupport;
 use crate::limits;
 
 /// What a command is applied with.
@@ -158,7 +157,7 @@ fn check_room_for_new(set: &EntrySet, entry: &ConfigEntry) -> Result<(), ConfigR
     }
     // A recovery can lose the command that has prepared the store.
     if set.layout != EntryLayout::Record {
-        return Err(NodeSupport::unconfirmed());
+        return Err(ConfigRefusal::without_records());
     }
     let limit = limits::CONFIG_GRAY_VERSIONS_MAX;
     if set.gray.all_of(entry.key()).count() >= limit {

@@ -69,7 +69,7 @@ pub enum ConfigRefusal {
         /// Those nodes, and the remedy for each.
         nodes: String,
     },
-    /// The cluster has no gray versions yet, and some nodes may be unable to read them.
+    /// The cluster has no gray versions yet, and has not been prepared for them.
     #[error("gray releases need Rollcall 0.6 or later on every node of the cluster: {nodes}")]
     GrayNotSupported {
         /// Those nodes, and the remedy for each.
@@ -161,3 +161,11 @@ impl fmt::Display for ConfigPart {
     "this node does not know yet whether the write of this config entry was committed; retry, or use another node"
 )]
 pub struct UnconfirmedEntry;
+
+impl ConfigRefusal {
+    /// The refusal of a write that arrives before the store uses records.
+    pub fn without_records() -> Self {
+        let nodes = "the cluster has not been prepared for them yet; retry".to_owned();
+        Self::GrayNotSupported { nodes }
+    }
+}

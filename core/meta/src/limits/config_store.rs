@@ -51,8 +51,6 @@ pub const CONFIG_GRAY_VERSIONS_MAX: usize = 10;
 pub const CONFIG_GRAY_TAG_CHARS_MAX: usize = 16;
 /// Maximum length of the addresses of a beta. It holds a thousand IPv4 addresses.
 pub const CONFIG_BETA_ADDRESSES_BYTES_MAX: usize = 16 << 10;
-/// Maximum number of nodes that a refusal names.
-pub const CONFIG_REFUSAL_NODES_MAX: usize = 10;
 /// The memory that an entry takes in the maps of a node, beyond its encoded size.
 pub const CONFIG_MEMORY_OVERHEAD_BYTES: usize = 320;
 /// How long the memory limit of a node that has left the cluster still applies, so that it can return.

@@ -96,7 +96,7 @@ impl Leader {
             self.record_settings(turn, departures);
         }
         if self.board.take_news() || is_due {
-            rounds::start_if_supported(turn, &self.board, departures, &health.status().voters);
+            rounds::start_if_large(turn, &self.board);
             self.summary = self.summarize(turn, health, departures);
             let nodes = self.board.recent(turn.time).map(|(node, _)| node);
             let others = nodes.filter(|node| *node != turn.me.id).collect();

@@ -12,12 +12,12 @@ use super::event::Action;
 use super::failover_room::{FailoverRoom, NodeMemory};
 use super::health::{Health, Problem};
 use super::steady_clock::{SteadyTime, Streak};
-use crate::cluster::{ClusterState, NodeRecord, ROUND_PROTOCOL};
+use crate::cluster::{ClusterState, NodeRecord};
 use crate::cluster_settings::ConfiguredSettings;
 use crate::consensus::LogIndex;
 use crate::limits;
 use crate::planner::NodeCondition;
-use rollcall_cluster::link::{ProtocolRange, Roles};
+use rollcall_cluster::link::Roles;
 use rollcall_cluster::load::LoadSigns;
 use rollcall_cluster::slots::StoredAmount;
 use rollcall_protocol::model::names::{CoreId, Name, NodeId};
@@ -43,18 +43,15 @@ pub struct HealthReport {
     pub settings: ConfiguredSettings,
     /// The number of publishers that it restored from its journals.
     pub restored_publishers: u64,
-    /// What the planner needs to know. Link protocol 6 sends this after the report.
+    /// What the planner needs to know. It is sent after the report.
     #[serde(skip)]
     pub condition: Option<NodeCondition>,
-    /// Its signs of overload. Link protocol 9 sends them after the condition.
+    /// Its signs of overload. They are sent after the condition.
     #[serde(skip)]
     pub load: LoadSigns,
     /// Its memory figures. Link protocol 11 sends them after the signs of overload.
     #[serde(skip)]
     pub memory: NodeMemory,
-    /// The sender's highest link protocol, which the recipient knows from the handshake.
-    #[serde(skip)]
-    pub protocol: u8,
 }
 
 impl HealthReport {
@@ -88,7 +85,7 @@ pub struct HealthSummary {
     pub unhealthy: Vec<UnhealthyNode>,
     /// The data node that must join first, while the cluster has no slot table.
     pub founder: Option<NodeId>,
-    /// The members with signs of overload. Link protocol 9 sends them after the summary.
+    /// The members with signs of overload. They are sent after the summary.
     #[serde(skip)]
     pub loads: Vec<(NodeId, LoadSigns)>,
     /// The members' memory figures. Link protocol 11 sends them after the signs of overload.
@@ -220,8 +217,7 @@ impl Reporter {
     pub(super) fn are_joins_collected(&self, state: &ClusterState) -> bool {
         let joining =
             self.summary.unhealthy.iter().filter(|it| !it.is_down && state.node(it.id).is_none());
-        self.summary.protocol >= ROUND_PROTOCOL
-            && state.nodes().count() + joining.count() >= limits::ROUND_NODES_MIN
+        self.has_summary() && state.nodes().count() + joining.count() >= limits::ROUND_NODES_MIN
     }
 
     /// Whether this node may propose to join. The first data node to join owns all slots, and the
@@ -279,7 +275,6 @@ impl Reporter {
             } else {
                 Vec::new()
             },
-            protocol: ProtocolRange::SUPPORTED.highest,
             settings: turn.settings,
             memory,
             restored_publishers: self.restored_publishers,

@@ -1,7 +1,7 @@
 //! The leader of a large cluster collects the joins and the owners' reports, and commits them in
 //! rounds. The number of Raft commits then does not grow with the number of nodes.
 //!
-//! The first round excludes release 0.6.0 for good. A small cluster gains little, and never starts.
+//! The first round raises the format of the Raft file for good. A small cluster gains little, and never starts.
 //! A failover does not wait for a round: removals and the joins of awaited nodes are proposed directly.
 
 use std::collections::BTreeMap;
@@ -10,11 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Turn;
 use super::board::HealthBoard;
-use super::departures::Departures;
 use super::founding::is_new;
 use super::proposals::Purpose;
 use super::steady_clock::{SteadyTime, Streak};
-use crate::cluster::{ClusterCommand, ClusterState, NodeRecord, ROUND_PROTOCOL, TableRound};
+use crate::cluster::{ClusterCommand, ClusterState, NodeRecord, TableRound};
 use crate::reports::PendingReports;
 use crate::{drained, limits};
 use rollcall_cluster::slots::{TableChange, TableVersion};
@@ -141,25 +140,9 @@ pub(super) fn commands(state: &ClusterState, round: TableRound) -> Vec<ClusterCo
     joins.chain(round.changes.into_iter().map(ClusterCommand::Slots)).collect()
 }
 
-/// Proposes an empty round once the cluster is large, and all nodes are known to read it. A node
-/// that is down may be in the middle of a rollback.
-pub(super) fn start_if_supported(
-    turn: &mut Turn<'_>,
-    board: &HealthBoard,
-    departures: &Departures,
-    voters: &[NodeId],
-) {
-    let state = turn.state();
-    if state.uses_rounds()
-        || board.recent(turn.time).count() < limits::ROUND_NODES_MIN
-        || board.recent(turn.time).any(|(_, report)| report.protocol < ROUND_PROTOCOL)
-    {
-        return;
-    }
-    let absent = departures.absent().iter().map(|it| &it.node);
-    let known = state.nodes().chain(absent).chain(departures.nodes(turn.wall_ms));
-    let mut known = known.map(|node| node.id).chain(voters.iter().copied());
-    if known.all(|node| board.recent(turn.time).any(|(id, _)| id == node)) {
+/// Proposes an empty round once the cluster is large.
+pub(super) fn start_if_large(turn: &mut Turn<'_>, board: &HealthBoard) {
+    if !turn.state().uses_rounds() && board.recent(turn.time).count() >= limits::ROUND_NODES_MIN {
         turn.proposals.start(Purpose::Round, [ClusterCommand::Round(TableRound::default())]);
     }
 }

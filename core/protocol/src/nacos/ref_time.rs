@@ -99,11 +99,6 @@ pub fn replace(service: &Bytes, ref_time: u64, out: &mut Vec<u8>) -> Bytes {
     service.slice(digits.end..)
 }
 
-/// Whether a release of Rollcall gives a new subscriber the current time, as those since 0.7.0 do.
-pub fn dates_first_lists(release: &str) -> bool {
-    release.split('.').map_while(|it| it.parse::<u32>().ok()).ge([0, 7])
-}
-
 /// The field precedes the instances. No name can imitate it, because JSON escapes quotes.
 fn digits(service: &[u8]) -> Option<Range<usize>> {
     const FIELD: &[u8] = b",\"lastRefTime\":";

@@ -131,16 +131,3 @@ fn the_copy_of_a_replica_keeps_its_time() {
     assert_eq!(node.run(4_000), ["push [x]"]);
     assert!(node.ref_times.iter().all(|&it| it < held_ms), "{:?}", node.ref_times);
 }
-
-#[test]
-fn a_first_list_keeps_its_time_while_a_peer_runs_an_older_release() {
-    let (mut node, held_ms) = quiet_node();
-    for (release, is_raised) in [("0.6.0+1a", false), ("0.7.0+1a", true), ("0.10.1", true)] {
-        node.table.set_older_peers(!ref_time::dates_first_lists(release));
-
-        subscribe(&mut node, GO, "a");
-
-        let raised: Vec<_> = node.ref_times.drain(..).map(|it| it > held_ms).collect();
-        assert_eq!(raised, [is_raised; 2], "{release}");
-    }
-}

@@ -102,24 +102,3 @@ fn another_name_or_generation_is_not_a_foreign_cluster_id() {
         }
     });
 }
-
-#[test]
-fn a_link_below_the_required_protocol_closes_and_its_peer_is_remembered() {
-    run(|| async {
-        let old = TestLinkNode::custom(1, LinkPurpose::PRESENCE, |identity| {
-            identity.protocols = ProtocolRange { lowest: 8, highest: 8 };
-        });
-        let new = TestLinkNode::custom(2, LinkPurpose::PRESENCE, |identity| {
-            identity.protocols.lowest = 8;
-        });
-        old.connect_to(&new);
-        new.reaches(1).await;
-
-        new.local.require_protocol(9);
-
-        let table = new.local.link_table();
-        until(|| table.counts().refused["version"] > 0 && new.links.all().is_empty()).await;
-        let remembered = table.last_identity(NodeId(1));
-        assert_eq!(remembered.map(|it| it.protocols.highest), Some(8));
-    });
-}

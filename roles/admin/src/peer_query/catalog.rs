@@ -35,18 +35,6 @@ impl CatalogPeerQuery {
             None => Self::Names(query),
         }
     }
-
-    /// The form for a link with this protocol, or `None` if it has none.
-    pub fn for_protocol(&self, protocol: u8) -> Option<Self> {
-        match (self, protocol) {
-            (Self::NamesInBitmap(words, query), ..=9) => {
-                let slots = Some(SlotSet::from_words(words.clone()));
-                Some(Self::Names(NameQuery { slots, ..query.clone() }))
-            }
-            (Self::Totals(_), ..=9) => None,
-            _ => Some(self.clone()),
-        }
-    }
 }
 
 /// Selects a page of the services that have publishers.
@@ -83,21 +71,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_with_protocol_9_gets_no_query_for_totals() {
-        let query = CatalogPeerQuery::Totals(TotalsQuery::default());
-
-        assert_eq!([9, 10].map(|it| query.for_protocol(it).is_some()), [false, true]);
-    }
-
-    #[test]
-    fn only_a_link_with_protocol_10_gets_the_slots_as_a_bitmap() {
+    fn the_slots_are_sent_as_a_bitmap() {
         let bare = NameQuery::new("public", None);
         let query = NameQuery { slots: Some(SlotSet::all(SlotCount::new(4))), ..bare.clone() };
-        let sent = |protocol| {
-            encode(&CatalogPeerQuery::names(query.clone()).for_protocol(protocol).expect("a query"))
-        };
 
-        assert_eq!(sent(9), encode(&(4_u32, &query)));
-        assert_eq!(sent(10), encode(&(5_u32, vec![0b1111_u64], bare)));
+        let sent = encode(&CatalogPeerQuery::names(query));
+
+        assert_eq!(sent, encode(&(5_u32, vec![0b1111_u64], bare)));
     }
 }

@@ -19,7 +19,6 @@ use rollcall_io::executor::{self, Mailbox, RunningCore, WakeHandle, rt};
 use rollcall_io::links::{LinkEndpoint, LinkService, Links, ReplyFuture};
 use rollcall_meta_core::bootstrap::BootstrapConfig;
 use rollcall_meta_core::cluster::ClusterCommand;
-use rollcall_meta_core::config_store::NodeSupport;
 use rollcall_meta_core::consensus::{ConsensusEvent, Leadership, LocalLog, LogIndex, ProposalId};
 use rollcall_meta_core::limits;
 use rollcall_protocol::model::names::NodeId;
@@ -404,9 +403,5 @@ impl RaftPeers for LinkPeers {
         let linked = self.local.link_table().links().into_iter();
         let mut known = linked.map(|link| link.hello.identity).chain([self.local.identity()]);
         known.find(|it| it.node == node).map(|it| it.name.into())
-    }
-
-    fn support_of(&self, node: NodeId) -> Option<NodeSupport> {
-        Some(NodeSupport::of(&self.local.link_table().last_identity(node)?))
     }
 }

@@ -16,10 +16,9 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AsyncRuntime, BasicNode, Entry, EntryPayload};
-use rollcall_cluster::link::{PieceSize, ProtocolRange};
+use rollcall_cluster::link::PieceSize;
 use rollcall_meta_core::bootstrap::BootstrapStatus;
 use rollcall_meta_core::cluster::{ClusterCommand, CommandResult};
-use rollcall_meta_core::config_store::NodeSupport;
 use rollcall_meta_core::limits;
 use rollcall_protocol::model::names::NodeId;
 use serde::{Deserialize, Serialize};
@@ -69,11 +68,6 @@ pub trait RaftPeers: 'static {
     /// The name of a node for log messages, if it is known. It may be this node.
     fn name_of(&self, _node: NodeId) -> Option<String> {
         None
-    }
-
-    /// The release of another node as of its latest link, if it has had one. By default, all nodes run this release.
-    fn support_of(&self, _node: NodeId) -> Option<NodeSupport> {
-        Some(NodeSupport { label: String::new(), protocol: Some(ProtocolRange::SUPPORTED.highest) })
     }
 }
 

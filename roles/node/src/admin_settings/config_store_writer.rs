@@ -146,7 +146,7 @@ impl AdminSettings {
         })
     }
 
-    /// Prepares the store for its first gray version, which ends the support of release 0.5.0. If the
+    /// Prepares the store for its first gray version, which raises its format. If the
     /// write would change nothing, the store stays as it is, and the write's result is returned.
     async fn prepare_gray(
         &self,

@@ -10,7 +10,6 @@ use rollcall_core::meta::membership::{
 };
 use rollcall_core::meta::{MetaCommand, drained};
 use rollcall_core::model::names::NodeId;
-use rollcall_core::protocol::nacos::ref_time;
 use rollcall_core::worker::{ClusterTopology, ToCore};
 use rollcall_io::executor::rt;
 use rollcall_io::links::refuses_connections;
@@ -20,14 +19,9 @@ use super::member::ClusterMember;
 use super::messages::{LeaseRenewal, RENEW, ROUND_REQUEST};
 use super::notices;
 
-/// A `HealthSummary` from the leader, without a response. Only release 0.6.0 chooses this topic and the
-/// next, for a peer whose protocol it does not know.
-pub(super) const HEALTH_SUMMARY: LinkTopic = LinkTopic(6);
-/// A `HealthReport` and then its `condition` field, to the leader, without a response.
-pub(super) const HEALTH_REPORT_WITH_CONDITION: LinkTopic = LinkTopic(8);
-/// A `HealthReport` and then its `condition` and `load` fields. It replaces [`HEALTH_REPORT_WITH_CONDITION`].
+/// A `HealthReport` and then its `condition` and `load` fields, to the leader, without a response.
 pub(super) const HEALTH_REPORT_WITH_LOAD: LinkTopic = LinkTopic(9);
-/// A `HealthSummary` and then its `loads` field. It replaces [`HEALTH_SUMMARY`].
+/// A `HealthSummary` and then its `loads` field, from the leader, without a response.
 pub(super) const HEALTH_SUMMARY_WITH_LOADS: LinkTopic = LinkTopic(10);
 /// The content of [`HEALTH_REPORT_WITH_LOAD`] and then the `memory` field. It replaces that topic in link protocol 11.
 pub(super) const HEALTH_REPORT_WITH_MEMORY: LinkTopic = LinkTopic(13);
@@ -43,11 +37,9 @@ impl ClusterMember {
             Action::StartFollowing(after) => self.start_following(after),
             Action::StopFollowing => self.stop_following(),
             Action::Applied(index, command) => {
-                self.exclude_earlier_releases();
                 self.state_server.on_committed(index, &command);
             }
             Action::Restored(index) => {
-                self.exclude_earlier_releases();
                 self.state_server.on_snapshot(index);
             }
             Action::SetCluster(parameters, generation) => {
@@ -143,8 +135,6 @@ impl ClusterMember {
             incarnation: me.incarnation,
             labels: Arc::new(labels.collect()),
             grace: machine.grace(),
-            has_older_sessions: others()
-                .any(|it| it.roles.session && !ref_time::dates_first_lists(it.release())),
             is_saved: machine.serves_saved_data(),
             table,
         });

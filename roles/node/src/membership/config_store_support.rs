@@ -1,15 +1,13 @@
-//! Keeps gray versions and the nodes that cannot read them apart.
-//!
-//! Such a node blocks the first gray version. After that, such a node gets no link.
+//! Keeps gray versions out of the Raft log until the store uses records.
 
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::cluster::ClusterCommand;
-use rollcall_core::meta::config_store::{ConfigRefusal, NodeSupport};
+use rollcall_core::meta::config_store::ConfigRefusal;
 
 use super::member::ClusterMember;
 
 impl ClusterMember {
-    /// Holds back a gray command until `UseRecords` is applied. For that one, the leader checks all nodes.
+    /// Holds back a gray command until `UseRecords` is applied.
     pub(super) fn check_config_support(
         &self,
         command: &ClusterCommand,
@@ -19,14 +17,8 @@ impl ClusterMember {
                 Ok(())
             }
             ClusterCommand::Admin(MetaCommand::UseRecords(_)) => Ok(()),
-            // The leader could not check a command that it gets in pieces.
-            ClusterCommand::Admin(_) => Err(NodeSupport::unconfirmed()),
+            ClusterCommand::Admin(_) => Err(ConfigRefusal::without_records()),
             _ => Ok(()),
         }
-    }
-
-    /// Refuses the nodes that cannot read this node's state.
-    pub(super) fn exclude_earlier_releases(&self) {
-        self.local.require_protocol(self.state().protocol());
     }
 }

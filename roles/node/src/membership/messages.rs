@@ -45,7 +45,7 @@ pub(super) struct FollowRequest {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct FollowResponse {
     pub(super) leader: Option<NodeId>,
-    /// Always empty, but release 0.6.0 cannot decode a response without it.
+    /// Always empty, but part of the layout.
     pub(super) changes: ClusterChanges,
 }
 

@@ -270,12 +270,6 @@ impl ClusterMember {
     ) -> Result<Vec<u8>, PeerError> {
         let body = match &request.kind {
             // A relay does the same for the link to the target.
-            NodeRequestKind::AdminQuery(AdminPeerQuery::Catalog(query)) => {
-                let protocol = self.links.protocol(node).ok_or(PeerError::Unreachable)?;
-                let query = query.for_protocol(protocol).ok_or(PeerError::Declined)?;
-                let kind = NodeRequestKind::AdminQuery(AdminPeerQuery::Catalog(query));
-                encode(&NodeRequest { target: request.target, kind })
-            }
             NodeRequestKind::AdminQuery(query)
                 if self.links.protocol(node).is_some_and(|it| query.is_unknown_to(it)) =>
             {

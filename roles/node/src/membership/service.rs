@@ -9,8 +9,8 @@ use rollcall_io::links::{LinkService, ReplyFuture};
 use rollcall_meta::database::{decode, encode};
 
 use super::actions::{
-    HEALTH_REPORT_WITH_CONDITION, HEALTH_REPORT_WITH_LOAD, HEALTH_REPORT_WITH_MEMORY,
-    HEALTH_SUMMARY, HEALTH_SUMMARY_WITH_LOADS, HEALTH_SUMMARY_WITH_MEMORY,
+    HEALTH_REPORT_WITH_LOAD, HEALTH_REPORT_WITH_MEMORY, HEALTH_SUMMARY_WITH_LOADS,
+    HEALTH_SUMMARY_WITH_MEMORY,
 };
 use super::member::ClusterMember;
 use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, READ_CLOCK, RENEW, ROUND_REQUEST, TRANSFER};
@@ -54,14 +54,11 @@ impl LinkService for MembershipService {
                 }
                 None
             }
-            HEALTH_REPORT_WITH_CONDITION => decode(&body).map(|(report, condition)| {
-                Event::Report(node, HealthReport { condition, protocol, ..report })
-            }),
             HEALTH_REPORT_WITH_LOAD => decode(&body).map(|(report, condition, load)| {
-                Event::Report(node, HealthReport { condition, load, protocol, ..report })
+                Event::Report(node, HealthReport { condition, load, ..report })
             }),
             HEALTH_REPORT_WITH_MEMORY => decode(&body).map(|(report, condition, load, memory)| {
-                Event::Report(node, HealthReport { condition, load, memory, protocol, ..report })
+                Event::Report(node, HealthReport { condition, load, memory, ..report })
             }),
             HEALTH_SUMMARY_WITH_MEMORY => decode(&body).map(|(summary, loads, failover_room)| {
                 Event::Summary(node, HealthSummary { loads, failover_room, protocol, ..summary })
@@ -69,8 +66,6 @@ impl LinkService for MembershipService {
             HEALTH_SUMMARY_WITH_LOADS => decode(&body).map(|(summary, loads)| {
                 Event::Summary(node, HealthSummary { loads, protocol, ..summary })
             }),
-            HEALTH_SUMMARY => decode(&body)
-                .map(|summary| Event::Summary(node, HealthSummary { protocol, ..summary })),
             ROUND_REQUEST => decode(&body).map(|request| Event::RoundRequest(node, request)),
             _ => None,
         };

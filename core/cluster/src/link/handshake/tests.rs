@@ -131,13 +131,15 @@ fn two_nodes_of_a_cluster_know_each_other_afterwards() {
 }
 
 #[test]
-fn a_link_to_release_0_6_0_runs_at_protocol_9() {
-    let mut older = hello(2);
-    older.identity.protocols = ProtocolRange { lowest: 8, highest: 9 };
+fn a_link_to_an_older_release_runs_at_its_protocol() {
+    for highest in [10, 11] {
+        let mut older = hello(2);
+        older.identity.protocols = ProtocolRange { lowest: 9, highest };
 
-    for pair in [Pair::new(hello(1), older.clone()), Pair::new(older, hello(1))] {
-        for side in pair.outcomes() {
-            assert_eq!(side.expect("no refusal").expect("a peer").protocol, 9);
+        for pair in [Pair::new(hello(1), older.clone()), Pair::new(older, hello(1))] {
+            for side in pair.outcomes() {
+                assert_eq!(side.expect("no refusal").expect("a peer").protocol, highest);
+            }
         }
     }
 }
@@ -145,11 +147,11 @@ fn a_link_to_release_0_6_0_runs_at_protocol_9() {
 #[test]
 fn both_ends_of_a_link_to_an_older_release_name_the_release_to_pass_through() {
     let mut older = hello(2);
-    older.identity.protocols = ProtocolRange { lowest: 1, highest: 8 };
+    older.identity.protocols = ProtocolRange { lowest: 8, highest: 9 };
 
     for side in Pair::new(older, hello(1)).outcomes() {
         let refusal = side.expect_err("no common protocol").to_string();
-        assert!(refusal.contains("0.6.0"), "{refusal}");
+        assert!(refusal.contains("0.7.0"), "{refusal}");
     }
 }
 

@@ -229,15 +229,3 @@ fn the_gray_versions_of_a_single_node_seed_its_cluster() {
 
     assert_eq!(reads(cluster.configs()), ["b", "1", "1", "1"]);
 }
-
-#[test]
-fn the_refusal_names_the_nodes_that_cannot_read_gray_versions() {
-    let node = |label: &str, protocol| NodeSupport { label: label.to_owned(), protocol };
-
-    let refusal =
-        NodeSupport::check_gray([node("n1", Some(9)), node("n2", Some(8)), node("n3", None)]);
-
-    let text = refusal.unwrap_err().to_string();
-    assert!(text.contains(": n2 runs an older release, upgrade it; n3 is not reachable"), "{text}");
-    assert_eq!(NodeSupport::check_gray([node("n1", Some(9))]), Ok(()));
-}

@@ -8,7 +8,7 @@ use crate::cluster::{ClusterCommand, ClusterId, ClusterState, NodeRecord};
 use crate::cluster_settings::ConfiguredSettings;
 use crate::consensus::{ConsensusEvent, Leadership, LogIndex, NotCommitted};
 use crate::membership::{Action, Event, Membership, MembershipOptions, Source};
-use rollcall_cluster::link::{Advertised, PeerSilence, ProtocolRange, Roles};
+use rollcall_cluster::link::{Advertised, PeerSilence, Roles};
 use rollcall_cluster::load::LoadSigns;
 use rollcall_cluster::slots::{
     InSyncReport, OwnerReport, SlotCount, SlotTable, TableChange, TakeoverReport,
@@ -32,7 +32,6 @@ pub(super) struct TestCluster {
 
 pub(super) struct TestNode {
     pub(super) machine: Membership,
-    pub(super) protocol: u8,
     pub(super) faults: BTreeSet<Fault>,
     /// When it asked its clients to move, in milliseconds.
     pub(super) moves: Vec<u64>,
@@ -94,7 +93,6 @@ impl TestNode {
     pub(super) fn new(options: MembershipOptions) -> Self {
         Self {
             machine: Membership::new(options),
-            protocol: ProtocolRange::SUPPORTED.highest,
             faults: BTreeSet::new(),
             moves: Vec::new(),
             unreachable: Vec::new(),
@@ -343,8 +341,7 @@ impl TestCluster {
             Action::SendRoundRequest(leader, request) => {
                 self.send(node, leader, Event::RoundRequest(me, request))
             }
-            Action::SendReport(leader, mut report) => {
-                report.protocol = this.protocol;
+            Action::SendReport(leader, report) => {
                 self.send(node, leader, Event::Report(me, report))
             }
             Action::SendSummary(nodes, summary) => {

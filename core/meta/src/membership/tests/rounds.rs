@@ -75,23 +75,14 @@ fn one_node_of_24_costs_at_most_twice_the_commits_of_one_of_6() {
 }
 
 #[test]
-fn five_nodes_stay_compatible_with_release_0_6_0() {
+fn five_nodes_use_no_rounds() {
     assert!(!founded(5).state.uses_rounds());
 }
 
 #[test]
-fn rounds_start_only_when_the_last_node_is_back_from_its_upgrade() {
-    let mut cluster = TestCluster::unstarted((0..7).map(member));
-    (cluster.has_owners, cluster.nodes[3].protocol) = (true, ROUND_PROTOCOL - 1);
-    settle(&mut cluster);
-    assert_healthy(&cluster);
+fn the_snapshot_of_a_large_cluster_has_the_format_of_rounds() {
+    let cluster = founded(7);
 
-    cluster.stop(3);
-    cluster.run(10_000);
-    assert!(!cluster.state.uses_rounds());
-
-    cluster.restart(member(3));
-    settle(&mut cluster);
     let snapshot = EncodedState::of(&cluster.state);
     assert_eq!((snapshot.protocol(), snapshot.decode()), (ROUND_PROTOCOL, Some(cluster.state)));
 }
