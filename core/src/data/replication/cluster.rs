@@ -270,7 +270,7 @@ impl ShardCluster {
         (owned.is_resyncing() && !owned.was_first_replica).then_some(&mut owned.reports)
     }
 
-    /// Releases a slot that another node owns, unless this node replicates it or may have the only
+    /// Releases a slot that this incarnation does not own, unless this node replicates it or may have the only
     /// data that is left.
     pub(super) fn release_unless_needed(&mut self, slot: Slot, row: &SlotRow, is_up: bool) {
         let (me, table_version) = (self.identity.me.node, self.table.version());
@@ -281,7 +281,9 @@ impl ShardCluster {
             return;
         }
         let is_replica = is_up && row.has_replica_on(me);
-        if !is_replica && !row.has_previous_replica_on(me) && roles.handover.is_none() {
+        // The row names a removed owner until a successor joins. A late takeover report clears its previous replicas.
+        let may_be_last_copy = row.owner == me || row.has_previous_replica_on(me);
+        if !is_replica && !may_be_last_copy && roles.handover.is_none() {
             roles.replica = None;
             self.released.insert(slot);
         }

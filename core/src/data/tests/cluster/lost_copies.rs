@@ -232,3 +232,20 @@ fn an_older_version_that_is_resynced_after_the_takeover_does_not_replace_a_recov
 
     assert_eq!(versions(&nodes), [2]);
 }
+
+#[test]
+fn a_removed_owner_without_a_successor_keeps_its_lists_until_another_has_taken_over() {
+    let mut nodes = TestDataNodes::new();
+    nodes.put(C, A, "p", 1);
+    nodes.deliver();
+    nodes.incarnations.retain(|(node, _)| *node == C);
+
+    // A takeover report that commits after the removal leaves no previous replica.
+    nodes.commit(&[A], |row| *row = SlotRow::owned_by(A));
+    nodes.deliver();
+    assert_eq!(nodes.stored(A), ["p"]);
+
+    nodes.commit(&[A], |row| *row = SlotRow { epoch: row.epoch.next(), ..SlotRow::owned_by(C) });
+    nodes.deliver();
+    assert!(nodes.stored(A).is_empty());
+}
