@@ -22,6 +22,16 @@ pub struct LoginLink {
     pub born_ms: u64,
     /// The id that the logins carry.
     pub password_id: u64,
+    /// The id is that of one node, and not that of the password.
+    pub is_temporary: bool,
+}
+
+impl LoginLink {
+    /// Adds the link to its key, and returns whether that has changed the key.
+    pub fn apply(&self, key: &mut AccessKey, now_ms: u64) -> bool {
+        let fits = !self.is_temporary || key.has_room_for_alias();
+        fits && key.link_login(self.born_ms, self.password_id, now_ms)
+    }
 }
 
 struct LateLogin {
@@ -79,14 +89,15 @@ impl LateLogins {
             let (Some(hash), Some(key)) = (&login.hash, find_key(&login.name)) else {
                 return true;
             };
-            if key.has_generation(login.temporary_id) {
+            // Each node has its own temporary id, and none may displace the clients of another.
+            if key.has_generation(login.temporary_id) || !key.has_room_for_alias() {
                 return false;
             }
             let born_ms = password_id(root, hash);
             if key.has_secret(born_ms, now_ms) && login.link_due_at <= now {
                 login.link_due_at = now + limits::LOGIN_LINK_INTERVAL;
-                let name = login.name.to_string();
-                links.push(LoginLink { name, born_ms, password_id: login.temporary_id });
+                let (name, password_id) = (login.name.to_string(), login.temporary_id);
+                links.push(LoginLink { name, born_ms, password_id, is_temporary: true });
             }
             true
         });

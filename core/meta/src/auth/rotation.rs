@@ -64,6 +64,10 @@ impl AccessKey {
         generation == self.generation() || self.aliases.contains(&generation)
     }
 
+    pub(super) fn has_room_for_alias(&self) -> bool {
+        self.aliases.len() < limits::KEY_ALIASES_MAX
+    }
+
     pub(super) fn add_alias(&mut self, generation: u64) {
         if !self.has_generation(generation) {
             self.aliases.insert(0, generation);

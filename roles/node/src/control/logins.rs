@@ -50,7 +50,7 @@ pub(super) async fn link(node: &dyn AdminNode, link: &LoginLink) {
         let mut key = AccessKey::find(state, &link.name)?;
         // The lowest possible version, so that any change by an operator wins.
         let version = state.provided(&data_info_id)?.version.checked_add(1)?;
-        let is_change = key.link_login(link.born_ms, link.password_id, node.wall_ms());
+        let is_change = link.apply(&mut key, node.wall_ms());
         is_change.then(|| MetaCommand::Put { data_info_id, version, value: key.value() })
     };
     // After a failure, the next login or check causes another attempt.

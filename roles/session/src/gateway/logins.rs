@@ -76,6 +76,7 @@ impl Gateway {
             name: name.to_owned(),
             born_ms,
             password_id,
+            is_temporary: false,
         })
     }
 

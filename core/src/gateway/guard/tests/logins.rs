@@ -1,7 +1,7 @@
 //! Logins from before their key, and keys that are created again or restored.
 
 use super::*;
-use crate::auth::{LateLogins, PasswordHash, password_id};
+use crate::auth::{LateLogins, LoginLink, PasswordHash, password_id};
 use crate::limits;
 
 fn hash(salt: &str, password: &str) -> PasswordHash {
@@ -72,9 +72,22 @@ fn a_late_login_is_linked_only_to_the_key_with_its_password() {
     assert_eq!(links(&mut logins, &key, 1), first, "the commit has failed");
 
     assert_eq!(outcome(&open, &token, key.clone()), [false, false]);
-    assert!(key.link_login(first[0].born_ms, first[0].password_id, NOW_MS));
+    assert!(first[0].apply(&mut key, NOW_MS));
     assert_eq!(outcome(&open, &token, key.clone()), [true, true]);
     assert_eq!(links(&mut logins, &key, 2), []);
+}
+
+#[test]
+fn the_temporary_ids_of_many_nodes_displace_no_earlier_link() {
+    let mut key = created("p");
+    let born_ms = key.born_ms;
+    let link =
+        |password_id| LoginLink { name: "a".to_owned(), born_ms, password_id, is_temporary: true };
+
+    let linked = (1..=40).filter(|&id| link(id).apply(&mut key, NOW_MS)).count();
+
+    assert_eq!(linked, limits::KEY_ALIASES_MAX);
+    assert!(key.has_generation(1));
 }
 
 #[test]
