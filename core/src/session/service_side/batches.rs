@@ -19,7 +19,7 @@ use super::ServiceHandler;
 use super::registrations::{InstanceRole, PendingResponse, ProposedBatch};
 
 /// What the session knows about the owner's verdict when it records a batch.
-pub(super) enum Recording {
+enum Recording {
     Accepted {
         /// The stored instances that a tombstone hides.
         hidden: BTreeMap<RegisterId, Precedence>,
@@ -107,17 +107,6 @@ impl ServiceHandler<'_> {
         }
     }
 
-    /// Records these batches, because the claims of their connections are about to change.
-    #[inline]
-    pub(super) fn record_batches(&mut self, is_selected: impl Fn(&ProposedBatch) -> bool) {
-        if self.side.registrations.batches.is_empty() {
-            return;
-        }
-        for batch in self.side.registrations.batches.take_all_of(is_selected) {
-            self.record_batch(batch, Recording::Undecided);
-        }
-    }
-
     #[inline]
     pub(super) fn handle_overdue_batches(&mut self) {
         while let Some(batch) = self.side.registrations.batches.pop_overdue(self.now.monotonic) {
@@ -141,8 +130,11 @@ impl ServiceHandler<'_> {
 
     /// Turns a batch into ordinary registrations and withdrawals. From here on it cannot be refused.
     #[cold]
-    pub(super) fn record_batch(&mut self, mut batch: ProposedBatch, recording: Recording) {
-        self.side.registrations.release_room(&batch);
+    fn record_batch(&mut self, mut batch: ProposedBatch, recording: Recording) {
+        let side = &mut *self.side;
+        side.registrations.release_room(&batch);
+        side.registrations.remove_ended(&mut batch, &mut side.registration_actions);
+        self.perform_registration_actions();
         let (origin, service) = (RequestOrigin { credit: 0, ..batch.origin }, &batch.service);
         self.side.owe_credit(origin.connect_id.core, batch.origin.credit);
         if let Recording::Accepted { lists_kept: true, .. } = recording {

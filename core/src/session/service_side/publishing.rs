@@ -13,7 +13,6 @@ use crate::session::core_message::{
 };
 
 use super::ServiceHandler;
-use super::batches::Recording;
 use super::registrations::{PendingResponse, ResponseKind};
 
 impl ServiceHandler<'_> {
@@ -89,9 +88,6 @@ impl ServiceHandler<'_> {
         id: RegisterId,
         cause: Cause,
     ) {
-        if let Some(batch) = self.side.registrations.batches.take_of(&service, origin.connect_id) {
-            self.record_batch(batch, Recording::Undecided);
-        }
         let pending = PendingResponse::new(origin, id, 0);
         let holder = self.context.holder(origin.connect_id);
         let actions = &mut self.side.registration_actions;
@@ -144,7 +140,6 @@ impl ServiceHandler<'_> {
 
     #[inline]
     pub(super) fn on_closed(&mut self, connect_id: ConnectId, closed_by: ClosedBy) {
-        self.record_batches(|batch| batch.origin.connect_id == connect_id);
         let side = &mut *self.side;
         let (registrations, actions) = (&mut side.registrations, &mut side.registration_actions);
         registrations.on_closed(self.now.monotonic, connect_id, closed_by, actions);
@@ -152,12 +147,6 @@ impl ServiceHandler<'_> {
     }
 
     pub(super) fn on_revoke(&mut self, core: CoreId, revocation: &Revocation) {
-        self.record_batches(|batch| {
-            let connection = batch.origin.connect_id;
-            let mut ids = batch.instances.iter().map(|(instance, _)| &instance.register_id);
-            connection.core == core
-                && ids.any(|id| revocation.ends_publisher(connection, id, &batch.service))
-        });
         let actions = &mut self.side.registration_actions;
         let messages = self.side.registrations.revoke(core, revocation, actions);
         self.perform_registration_actions();
@@ -222,7 +211,6 @@ impl ServiceHandler<'_> {
     }
 
     pub(super) fn on_drop_publishers(&mut self, connect_id: ConnectId, clients: &ClientSelector) {
-        self.record_batches(|batch| batch.origin.connect_id == connect_id);
         let actions = &mut self.side.registration_actions;
         let publishers = self.side.registrations.drop_publishers(connect_id, clients, actions);
         self.perform_registration_actions();

@@ -241,7 +241,10 @@ impl SessionRegistrations {
             }
             return None;
         }
-        if let Some(sent_away) = &self.sent_away {
+        // The batch of a connection that was sent away can be recorded after the close.
+        if let Some(sent_away) = &self.sent_away
+            && !self.graces.contains(publisher.holder.connect_id)
+        {
             sent_away.on_registered(&mut self.ledger, data_info_id, &publisher.register_id);
         }
         Some(token)
@@ -329,7 +332,9 @@ impl SessionRegistrations {
             }
             // All its claims stay, because it is not certain which of a client's connections is the
             // newer.
-            _ if self.ledger.claim_count(connect_id) > 0 => {
+            _ if self.ledger.claim_count(connect_id) > 0
+                || self.batches.iter().any(|batch| batch.origin.connect_id == connect_id) =>
+            {
                 self.graces.begin(now, connect_id);
                 if let (Some(sent_away), ClosedBy::Redirect) = (&mut self.sent_away, closed_by) {
                     sent_away.insert(connect_id);
@@ -379,11 +384,16 @@ impl SessionRegistrations {
         clients: &ClientSelector,
         actions: &mut Vec<RegistrationAction>,
     ) -> usize {
+        let ending = Cause::Operator.into();
+        self.batches.end_instances(
+            ending,
+            |connection| connection == connect_id,
+            |_, instance| clients.matches(instance.address.into(), &instance.app),
+        );
         let claims: Vec<_> = self.ledger.claims_for(connect_id, clients).cloned().collect();
         let count = claims.len();
         for (register_id, data_info_id) in claims {
             self.ledger.unindex_claim(connect_id, &data_info_id, &register_id);
-            let ending = Cause::Operator.into();
             self.remove_claim(connect_id, data_info_id, register_id, ending, actions);
         }
         count
@@ -425,7 +435,6 @@ impl SessionRegistrations {
     pub(super) fn set_incarnation(&mut self, incarnation: u64) {
         // Their clients may have registered or deregistered elsewhere while the cluster ran without this node.
         self.changes.confine();
-        self.batches.set_incarnation(incarnation);
         let is_unconfirmed = |token| self.changes.contains(token);
         let rejoin = |claim: &mut Arc<Publisher>| {
             Publisher::set_incarnation(claim, incarnation);
@@ -437,6 +446,7 @@ impl SessionRegistrations {
                 Arc::make_mut(claim).precedence.timestamp = backdated.timestamp;
             }
         };
+        self.batches.set_incarnation(incarnation, rejoin);
         self.ledger.set_incarnation(rejoin, is_unconfirmed);
         self.rejoin_check = Some(RejoinCheck::Unscheduled);
     }
@@ -464,6 +474,7 @@ impl SessionRegistrations {
         ending: ClaimEnding,
         actions: &mut Vec<RegistrationAction>,
     ) {
+        self.batches.end_instances(ending, |connection| connection == connect_id, |_, _| true);
         for (register_id, data_info_id) in self.ledger.take_claims(connect_id) {
             self.remove_claim(connect_id, data_info_id, register_id, ending, actions);
         }

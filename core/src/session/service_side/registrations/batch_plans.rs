@@ -1,6 +1,6 @@
 //! Compares a gRPC batch with the ledger: what its owner must change, and what it then has.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use crate::model::publisher::{Holder, Publisher};
 use crate::session::core_message::BatchCall;
 use crate::session::refusal::RefusalReason;
 
-use super::SessionRegistrations;
 use super::batches::{DroppedInstance, InstanceRole, ProposedBatch};
+use super::{RegistrationAction, SessionRegistrations};
 
 impl SessionRegistrations {
     /// Checks the session's limits, and holds room for the batch until [`Self::release_room`].
@@ -52,6 +52,7 @@ impl SessionRegistrations {
             waited: Duration::ZERO,
             is_repeated: false,
             held_removals: BTreeSet::new(),
+            ended: BTreeMap::new(),
             reserved_bytes,
             token: Token(0),
         })
@@ -79,6 +80,36 @@ impl SessionRegistrations {
 
     pub(in crate::session::service_side) fn release_room(&mut self, batch: &ProposedBatch) {
         self.ledger.release(batch.reserved_bytes);
+    }
+
+    /// Takes out of a batch what has ended while it waited, and removes that at an owner that may have
+    /// accepted it. Such an instance is never sent on its own, because the owner may also have refused it.
+    pub(in crate::session::service_side) fn remove_ended(
+        &mut self,
+        batch: &mut ProposedBatch,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        let connection = batch.origin.connect_id;
+        if batch.ended.is_empty() && !self.graces.contains(connection) {
+            return;
+        }
+        // A deregistration without a claim could hide what the client has registered elsewhere since.
+        batch.dropped.retain(|dropped| {
+            let claims = self.ledger.find(&batch.service, &dropped.register_id);
+            claims.is_some_and(|it| it.claims().any(|claim| claim.holder.connect_id == connection))
+        });
+        batch.instances.retain(|(instance, _)| {
+            let Some(&ending) = batch.ended.get(&instance.register_id) else {
+                return true;
+            };
+            // As a claim, it gets the right successor, and removes nothing if another one outranks it.
+            let (mut service, id) = (batch.service.clone(), instance.register_id.clone());
+            if self.ledger.claim(&mut service, instance, self.changes.next_token(), true).is_ok() {
+                self.ledger.unindex_claim(connection, &service, &id);
+                self.remove_claim(connection, service, id, ending, actions);
+            }
+            false
+        });
     }
 
     /// The digest of a connection's claims at an owner that has accepted its batch.

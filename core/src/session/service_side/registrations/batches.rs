@@ -9,7 +9,8 @@
 //! | Proposed | The stream to its owner restarts | Proposed, under another token |
 //! | Proposed | The owner refuses it, or takes no batches | The end; nothing has changed |
 //! | Proposed | The owner accepts it | Recorded; the stored instances are confirmed |
-//! | Proposed | It times out, its slot is degraded, or its connection closes or loses a claim | Recorded; all instances are sent |
+//! | Proposed | Its connection closes or loses claims | Proposed; the instances that end are removed when it is recorded |
+//! | Proposed | It times out, or its slot is degraded | Recorded; all instances are sent |
 //! | Recorded | All its changes are answered | The end |
 //!
 //! Digests and resyncs count a proposed batch as accepted, so that they never take it back from an
@@ -27,6 +28,8 @@ use crate::machine::Instant;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Publisher};
 use crate::session::core_message::RequestOrigin;
+
+use super::ending::ClaimEnding;
 
 /// The ring hash of a batch's service, and the token that it had when it was inserted.
 type BatchKey = (u64, Token);
@@ -53,6 +56,8 @@ pub(in crate::session::service_side) struct ProposedBatch {
     pub(in crate::session::service_side) is_repeated: bool,
     /// The removals of other connections' claims on its stored instances, which are sent after the verdict.
     pub(in crate::session::service_side) held_removals: BTreeSet<Token>,
+    /// The instances that its connection has lost since it was proposed.
+    pub(super) ended: BTreeMap<RegisterId, ClaimEnding>,
     /// The memory that the ledger holds for its growth.
     pub(super) reserved_bytes: usize,
     pub(super) token: Token,
@@ -231,11 +236,55 @@ impl ProposedBatches {
         }
     }
 
-    pub(super) fn set_incarnation(&mut self, incarnation: u64) {
+    /// Ends the selected instances of the selected connections.
+    #[inline]
+    pub(super) fn end_instances(
+        &mut self,
+        ending: ClaimEnding,
+        is_affected: impl Fn(ConnectId) -> bool,
+        is_ended: impl Fn(&DataInfoId, &Publisher) -> bool,
+    ) {
+        if self.is_empty() {
+            return;
+        }
+        for batch in self.batches.values_mut().filter(|it| is_affected(it.origin.connect_id)) {
+            for (instance, _) in batch.instances.iter().filter(|it| is_ended(&batch.service, &it.0))
+            {
+                batch.ended.entry(instance.register_id.clone()).or_insert(ending);
+            }
+        }
+    }
+
+    /// Ends the selected instances with this id.
+    #[inline]
+    pub(super) fn end_instance(
+        &mut self,
+        service: &DataInfoId,
+        id: &RegisterId,
+        ending: ClaimEnding,
+        is_ended: impl Fn(&Publisher) -> bool,
+    ) {
+        if self.is_empty() {
+            return;
+        }
+        let hash = service.ring_hash();
+        for (_, batch) in self.batches.range_mut(keys_within(hash..=hash)) {
+            let index = batch.instance_index(id).filter(|_| batch.service == *service);
+            if index.is_some_and(|index| is_ended(&batch.instances[index].0)) {
+                batch.ended.entry(id.clone()).or_insert(ending);
+            }
+        }
+    }
+
+    pub(super) fn set_incarnation(
+        &mut self,
+        incarnation: u64,
+        rejoin: impl Fn(&mut Arc<Publisher>),
+    ) {
         for batch in self.batches.values_mut() {
             batch.holder.incarnation = incarnation;
             for (instance, _) in &mut batch.instances {
-                Publisher::set_incarnation(instance, incarnation);
+                rejoin(instance);
             }
         }
     }
@@ -245,35 +294,10 @@ impl ProposedBatches {
         service: &DataInfoId,
         token: Token,
     ) -> Option<ProposedBatch> {
-        self.take_first(service, |batch| batch.token == token)
-    }
-
-    pub(in crate::session::service_side) fn take_of(
-        &mut self,
-        service: &DataInfoId,
-        connection: ConnectId,
-    ) -> Option<ProposedBatch> {
-        self.take_first(service, |batch| batch.origin.connect_id == connection)
-    }
-
-    pub(in crate::session::service_side) fn take_all_of(
-        &mut self,
-        is_selected: impl Fn(&ProposedBatch) -> bool,
-    ) -> Vec<ProposedBatch> {
-        let taken = self.batches.extract_if(.., |_, batch| is_selected(batch));
-        let taken = taken.map(|(_, batch)| batch).collect();
-        self.drop_finished_deadlines();
-        taken
-    }
-
-    fn take_first(
-        &mut self,
-        service: &DataInfoId,
-        is_match: impl Fn(&ProposedBatch) -> bool,
-    ) -> Option<ProposedBatch> {
         let hash = service.ring_hash();
         let mut batches = self.batches.range(keys_within(hash..=hash));
-        let (&key, _) = batches.find(|(_, batch)| batch.service == *service && is_match(batch))?;
+        let (&key, _) =
+            batches.find(|(_, batch)| batch.service == *service && batch.token == token)?;
         self.take(key)
     }
 

@@ -2,7 +2,7 @@
 
 use crate::gateway::Revocation;
 use crate::history::Cause;
-use crate::model::names::CoreId;
+use crate::model::names::{ConnectId, CoreId};
 use crate::session::core_message::ToSocket;
 
 use super::{RegistrationAction, SessionRegistrations};
@@ -16,9 +16,11 @@ impl SessionRegistrations {
         revocation: &Revocation,
         actions: &mut Vec<RegistrationAction>,
     ) -> Vec<ToSocket> {
-        let connections = self.ledger.connections();
-        let mut affected: Vec<_> =
-            connections.filter(|it| it.core == core && !revocation.spared.contains(it)).collect();
+        let is_affected = |it: ConnectId| it.core == core && !revocation.spared.contains(&it);
+        self.batches.end_instances(Cause::Revoked.into(), is_affected, |service, instance| {
+            revocation.ends_publisher(instance.holder.connect_id, &instance.register_id, service)
+        });
+        let mut affected = Vec::from_iter(self.ledger.connections().filter(|&it| is_affected(it)));
         affected.sort_unstable();
         let mut messages = Vec::new();
         for connect_id in affected {

@@ -3,7 +3,7 @@
 use crate::cluster::exchange::{Removal, Token};
 use crate::history::Cause;
 use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::{Holder, Precedence};
+use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::session::core_message::CountChange;
 
 use super::SessionRegistrations;
@@ -24,6 +24,8 @@ impl SessionRegistrations {
         actions: &mut Vec<RegistrationAction>,
     ) -> Option<Token> {
         let (connect_id, id) = (holder.connect_id, pending.register_id.clone());
+        self.batches
+            .end_instance(&service, &id, cause.into(), |it| it.holder.connect_id == connect_id);
         let claims = self.ledger.claim_count(connect_id);
         self.ledger.unindex_claim(connect_id, &service, &id);
         if self.ledger.claim_count(connect_id) < claims {
@@ -38,8 +40,10 @@ impl SessionRegistrations {
             let own = registration.claims().find(|it| it.holder.connect_id == connect_id);
             own.map(|it| it.precedence)
         });
-        self.end_graces(&service, &id, through, cause, actions);
+        let ended = self.end_graces(&service, &id, through, cause, actions);
         let own = self.remove_claim(connect_id, service.clone(), id.clone(), cause.into(), actions);
+        // If a batch is recorded after its connection has closed, the claim ends with the grace periods.
+        let own = own.or(ended.filter(|_| self.graces.contains(connect_id)));
         if let Some(change) = own.and_then(|token| self.changes.find(token)) {
             change.pending = Some(pending);
             own
@@ -95,9 +99,13 @@ impl SessionRegistrations {
         cause: Cause,
         actions: &mut Vec<RegistrationAction>,
     ) -> Option<Token> {
+        let is_ended = |claim: &Publisher| {
+            through.is_none_or(|through| claim.precedence <= through)
+                && self.graces.contains(claim.holder.connect_id)
+        };
+        self.batches.end_instance(service, id, cause.into(), is_ended);
         let claims = self.ledger.find(service, id)?.claims();
-        let older = claims.filter(|it| through.is_none_or(|through| it.precedence <= through));
-        let closed = older.map(|it| it.holder.connect_id).filter(|&it| self.graces.contains(it));
+        let closed = claims.filter(|claim| is_ended(claim)).map(|claim| claim.holder.connect_id);
         let mut last = None;
         for connection in Vec::from_iter(closed) {
             self.ledger.unindex_claim(connection, service, id);

@@ -1,13 +1,20 @@
 //! A batch is one message to the owner, and enters the ledger only after the verdict.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
 use super::*;
 use crate::cluster::digest::ClaimDigest;
 use crate::cluster::exchange::{Batch, BatchVerdict, OwnerLimit};
+use crate::gateway::tests::{guard, key};
+use crate::gateway::{BoltPrincipals, Guard, KeyChange, Revocation};
 use crate::history::Cause;
+use crate::model::clients::ClientSelector;
 use crate::session::ClosedBy;
 use crate::session::request::{BatchInstance, BatchRequest};
 
 const STORED: Result<GatewayOutcome, RefusalReason> = Ok(GatewayOutcome::BatchStored);
+const REFUSED: BatchVerdict = BatchVerdict::Refused(OwnerLimit::Zones);
 
 impl ClusterFixture {
     /// The client has the confirmed instance `ID` with the text `x`. Also returns that claim.
@@ -53,6 +60,23 @@ impl ClusterFixture {
             _ => None,
         });
         requests.collect()
+    }
+
+    /// The single changes that were sent: `+id` for a registration and `-id` for a removal.
+    fn changes(&self) -> Vec<String> {
+        let changes = self.requests().into_iter().filter_map(|request| match request {
+            ToData::Put { publisher, .. } => Some(format!("+{}", publisher.register_id)),
+            ToData::Remove { register_id, removal, .. } => {
+                let sign = if removal.successor.is_some() { '+' } else { '-' };
+                Some(format!("{sign}{register_id}"))
+            }
+            _ => None,
+        });
+        changes.collect()
+    }
+
+    fn close_client(&mut self, closed_by: ClosedBy) {
+        self.handle(Event::Closed { connect_id: self.client, closed_by });
     }
 
     fn resynced_ids(&mut self) -> Vec<RegisterId> {
@@ -159,18 +183,6 @@ fn a_batch_that_times_out_stays_with_the_session() {
 }
 
 #[test]
-fn the_close_of_its_connection_removes_a_proposed_batch() {
-    let (mut fixture, _) = ClusterFixture::with_instance();
-    fixture.send_batch(&[(ID, "x"), ("a", "y")], &[]);
-
-    fixture.handle(Event::Closed { connect_id: fixture.client, closed_by: ClosedBy::Client });
-
-    let requests = fixture.requests();
-    assert_eq!(requests.iter().filter(|it| matches!(it, ToData::Remove { .. })).count(), 2);
-    assert_eq!(fixture.session.refresh_stats().published_bytes, 0);
-}
-
-#[test]
 fn the_close_of_an_older_connection_waits_for_the_verdict_on_the_newer_one() {
     for is_accepted in [true, false] {
         let (mut fixture, _) = ClusterFixture::with_instance();
@@ -189,5 +201,99 @@ fn the_close_of_an_older_connection_waits_for_the_verdict_on_the_newer_one() {
             panic!("the removal follows the verdict");
         };
         assert_eq!(removal.successor.is_some(), is_accepted);
+    }
+}
+
+#[test]
+fn a_close_with_a_grace_period_keeps_the_instances_that_the_verdict_leaves() {
+    let cases = [(REFUSED, vec![], vec![ID]), (accepted(None), vec!["-pub"], vec!["a", "b"])];
+    for (verdict, changes, kept) in cases {
+        let (mut fixture, _) = ClusterFixture::with_instance();
+        fixture.send_batch(&[("a", "y"), ("b", "y")], &[ID]);
+
+        fixture.close_client(ClosedBy::Server);
+        fixture.decide(fixture.batch().0, verdict);
+
+        assert_eq!(fixture.changes(), changes);
+        assert_eq!(fixture.resynced_ids(), Vec::from_iter(kept.into_iter().map(RegisterId::new)));
+    }
+}
+
+#[test]
+fn the_first_batch_of_a_closed_connection_stays_for_the_grace_period_also_on_an_isolated_node() {
+    let (mut fixture, _) = ClusterFixture::with_instance();
+    fixture.request(ClientRequest::Withdraw(registration_info("s", ID, 1, ZONE), Cause::Operator));
+    fixture.send_batch(&[("a", "y"), ("b", "y")], &[]);
+    fixture.session.set_unreachable(fixture.now, &[NEXT], &mut Vec::new());
+
+    fixture.close_client(ClosedBy::Redirect);
+    fixture.decide(fixture.batch().0, accepted(None));
+
+    assert_ne!(fixture.session.refresh_stats().published_bytes, 0);
+    fixture.session.set_unreachable(fixture.now, &[], &mut Vec::new());
+    fixture.advance(Duration::from_secs(600));
+    assert_eq!(fixture.session.refresh_stats().published_bytes, 0);
+}
+
+#[test]
+fn a_batch_whose_instances_end_before_the_verdict_is_removed_and_never_sent_in_parts() {
+    let endings: [fn(&mut ClusterFixture); 4] = [
+        |fixture| {
+            let clients = ClientSelector::by_connections([SocketAddr::from(([10, 0, 0, 1], 4000))]);
+            let mut out = Vec::new();
+            fixture.session.drop_clients(fixture.now, &clients, &mut out);
+            fixture.sent.extend(out.into_iter().filter_map(|effect| match effect {
+                Effect::ToNode { node, message } => Some((node, message.content)),
+                _ => None,
+            }));
+        },
+        |fixture| {
+            let after = guard(&[("other", key(&["*"], &["*"], 1))]);
+            fixture.close_client(ClosedBy::Server);
+            fixture.handle(Event::KeysChanged(Arc::new(Revocation {
+                change: KeyChange { before: Guard::default(), after },
+                principals: BoltPrincipals::default(),
+                spared: BTreeSet::new(),
+            })));
+        },
+        |fixture| fixture.close_client(ClosedBy::Client),
+        |fixture| {
+            for id in [ID, "a", "b"] {
+                let info = registration_info("s", id, 1, ZONE);
+                fixture.request(ClientRequest::Withdraw(info, Cause::Revoked));
+            }
+        },
+    ];
+    for end in endings {
+        let cases = [(REFUSED, vec!["-pub"]), (accepted(None), vec!["-pub", "-a", "-b"])];
+        for (verdict, changes) in cases {
+            let (mut fixture, _) = ClusterFixture::with_instance();
+            fixture.send_batch(&[("a", "y"), ("b", "y")], &[ID]);
+
+            end(&mut fixture);
+            assert_eq!(fixture.changes(), ["-pub"]);
+            fixture.decide(fixture.batch().0, verdict);
+
+            assert_eq!(fixture.changes(), changes);
+            assert_eq!(fixture.session.refresh_stats().publishers, 0);
+        }
+    }
+}
+
+#[test]
+fn a_close_removes_the_instance_that_a_batch_keeps_or_changes_with_either_verdict() {
+    for text in ["x", "y"] {
+        for verdict in [REFUSED, accepted(None)] {
+            let (mut fixture, _) = ClusterFixture::with_instance();
+            fixture.send_batch(&[(ID, text), ("a", "y")], &[]);
+
+            fixture.close_client(ClosedBy::Client);
+            fixture.decide(fixture.batch().0, verdict);
+
+            let changes = fixture.changes();
+            assert!(changes.iter().any(|it| it == "-pub"), "{changes:?}");
+            assert!(changes.iter().all(|it| it.starts_with('-')), "{changes:?}");
+            assert_eq!(fixture.session.refresh_stats().published_bytes, 0);
+        }
     }
 }
