@@ -238,10 +238,18 @@ impl GrantTable {
         self.publishers_of(service).map(|key| &*self.entries[key].text)
     }
 
-    /// Whether the grant's service has a publisher besides the one that its caller names `id`.
+    /// Whether the grant's service has a publisher besides the one that its caller names `id`. One
+    /// under another generation of the caller's key counts as such.
     pub fn has_others(&self, grant: &Grant, id: &RegisterId) -> bool {
         self.publishers_of(grant.service())
             .any(|key| key.owner != grant.owner_tag() || key.id != *id)
+            || self.renamed_by(grant, id).is_some()
+    }
+
+    /// The publisher that the grant's caller names `id`, if it has another generation of the same key.
+    pub(crate) fn renamed_by(&self, grant: &Grant, id: &RegisterId) -> Option<&HeldRegistration> {
+        let owner = grant.owner()?;
+        self.publisher(grant, id).filter(|held| held.grant.owner() != Some(owner))
     }
 
     /// The number of the latest request for a publisher, unless it was removed since.

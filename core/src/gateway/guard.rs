@@ -115,6 +115,10 @@ impl Grant {
         self.0.permission
     }
 
+    pub(super) fn owner(&self) -> Option<RegistrationOwner> {
+        self.0.owner
+    }
+
     /// The tag of the caller's registrations, or `None` if it has no credentials.
     pub fn owner_tag(&self) -> Option<OwnerTag> {
         self.0.owner.map(RegistrationOwner::tag)

@@ -17,6 +17,9 @@ use super::{GatewayHost, GatewayTable};
 pub(super) struct SentBatch {
     call: usize,
     texts: InstanceTexts,
+    /// The instances that the connection holds under another generation of their key. They take
+    /// that place among its grants only if the batch is stored.
+    renamed: Vec<(RegisterId, HeldRegistration)>,
     attempt: BatchAttempt,
 }
 
@@ -53,16 +56,18 @@ impl<H: GatewayHost> GatewayTable<H> {
         (connection.write_timestamp, self.writes.calls[call].timestamp) = (timestamp, timestamp);
 
         let others = connection.grants.others(&grant, |name| contains(&texts, name));
-        let dropped = Vec::from_iter(
+        let mut dropped = Vec::from_iter(
             others.map(|(held, has_moved)| (held.session_id.clone(), cause_of_removal(has_moved))),
         );
         let (mut ids, mut renamed) = (Vec::new(), Vec::new());
         for ((name, _), held) in texts.iter().zip(held) {
             ids.push(held.session_id.clone());
-            renamed.extend(connection.grants.insert_untracked(number, name, held));
-        }
-        for held in renamed {
-            self.withdraw(id, held, Cause::Replaced)?;
+            if let Some(previous) = connection.grants.renamed_by(&grant, name) {
+                dropped.push((previous.session_id.clone(), Cause::Replaced));
+                renamed.push((name.clone(), held));
+            } else {
+                connection.grants.insert_untracked(number, name, held);
+            }
         }
         let instances =
             Vec::from_iter(ids.into_iter().zip(&texts).map(|(register_id, (_, text))| {
@@ -76,14 +81,15 @@ impl<H: GatewayHost> GatewayTable<H> {
             ClientRequest::Batch(RegistrationInfo { timestamp, ..info }, batch)
         })?;
         self.writes.calls[call].unanswered += 1;
-        self.pending.insert(number, Pending::Batch(Box::new(SentBatch { call, texts, attempt })));
+        let batch = SentBatch { call, texts, renamed, attempt };
+        self.pending.insert(number, Pending::Batch(Box::new(batch)));
         Ok(())
     }
 
     pub(super) fn on_batch_answered(&mut self, number: u32, batch: SentBatch, outcome: Outcome) {
         let is_stored = outcome.as_ref().err().is_none_or(RefusalReason::is_stored);
         self.settle_grants(number, &batch, is_stored);
-        let SentBatch { call, texts, attempt } = batch;
+        let SentBatch { call, texts, attempt, .. } = batch;
         let outcome = match (outcome, attempt) {
             (Err(RefusalReason::Superseded { .. }), BatchAttempt::First) => {
                 if let Some(connection) = self.connections.get_mut(self.writes.calls[call].id) {
@@ -116,6 +122,11 @@ impl<H: GatewayHost> GatewayTable<H> {
         let Some(connection) = self.connections.get_mut(call.id) else {
             return;
         };
+        if is_stored {
+            for (name, held) in &batch.renamed {
+                connection.grants.insert_untracked(number, name, held.clone());
+            }
+        }
         for (name, text) in &batch.texts {
             connection.grants.on_answer(number, &call.grant, name, is_stored);
             if is_stored {
@@ -124,6 +135,10 @@ impl<H: GatewayHost> GatewayTable<H> {
         }
         if is_stored {
             connection.grants.remove_others(&call.grant, |name| contains(&batch.texts, name));
+            if !batch.renamed.is_empty() {
+                // The keys may have changed while these grants were not in the table.
+                self.revoke(call.id);
+            }
         }
     }
 }

@@ -109,7 +109,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         }
     }
 
-    fn revoke(&mut self, id: ConnectId) {
+    pub(super) fn revoke(&mut self, id: ConnectId) {
         let Some(connection) = self.connections.open_mut(id) else {
             return;
         };

@@ -236,3 +236,28 @@ fn a_subscriber_goes_from_the_old_instances_to_the_new_ones_in_one_push() {
 
     assert_eq!(node.run(1_000), ["push [acd]", "set Done"]);
 }
+
+#[test]
+fn instances_move_to_another_generation_of_their_key_only_with_an_accepted_call() {
+    let send = |node: &mut Node, id, generation, batch: Batch<'_>| {
+        let (caller, list) = (crate::gateway::tests::caller("k", generation), read("a"));
+        let grant = Guard::default().authorize(&caller, Permission::Publish, list.service());
+        let instances = Vec::from_iter(batch.iter().map(sized));
+        node.table.set_instances(id, &grant.unwrap(), &instances, "set");
+        node.run(80) == ["set Done"]
+    };
+    for count in [1, 2] {
+        let [mut node, _] = small_nodes();
+        let (id, previous) = (node.client(), &[("a", 1), ("b", 1)][..count]);
+        assert!(send(&mut node, id, 1, previous));
+
+        assert!(!send(&mut node, id, 2, &[("a", LIMIT_BYTES), ("b", 2)][..count]));
+        node.assert_lists(previous);
+
+        let next = &[("a", 2), ("b", 2)][..count];
+        assert!(send(&mut node, id, 2, next));
+        node.assert_lists(next);
+        assert!(send(&mut node, id, 2, &[("c", 1)]));
+        node.assert_lists(&[("c", 1)]);
+    }
+}
