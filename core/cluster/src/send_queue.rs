@@ -20,6 +20,7 @@ use crate::exchange::ToData;
 use crate::limits;
 use crate::peer_message::{PeerMessage, PeerPayload};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
 
 use size::Size;
 use subject::Subject;
@@ -44,9 +45,11 @@ pub struct SendQueue {
 struct Merging {
     /// The sequence number of the last message about each subject.
     last: BTreeMap<Subject, u64>,
-    /// No registration may move before this sequence number, because a resync, a digest or a batch
-    /// there builds on the session's earlier state.
+    /// No registration may move before this sequence number, because a resync or a digest there
+    /// describes the session's earlier state.
     barrier: u64,
+    /// The sequence number of the last batch of each service. It is a barrier for that service.
+    batches: BTreeMap<DataInfoId, u64>,
     size: Size,
 }
 
@@ -115,6 +118,11 @@ impl SendQueue {
             {
                 merging.last.remove(&subject);
             }
+            if let Some(service) = batch_service(waiting.message())
+                && merging.batches.get(service) == Some(&self.first)
+            {
+                merging.batches.remove(service);
+            }
         }
         self.first += 1;
         if self.messages.is_empty() {
@@ -182,27 +190,36 @@ impl SendQueue {
                 && let Ok(position) = usize::try_from(last - self.first)
                 && let Some(earlier) = self.messages.get_mut(position)
             {
+                let batch = match &subject {
+                    Some(Subject::Registration(service, _)) => merging.batches.get(service),
+                    _ => None,
+                };
+                let may_move = last >= merging.barrier && batch.is_none_or(|&batch| last > batch);
                 merging.size -= earlier.size;
-                let is_merged = earlier.merge(waiting.message(), last >= merging.barrier);
+                let is_merged = earlier.merge(waiting.message(), may_move);
                 merging.size += earlier.size;
                 if is_merged {
                     return;
                 }
             }
-            if matches!(
-                waiting.message().content,
-                PeerPayload::Resync(_)
-                    | PeerPayload::Digests(_)
-                    | PeerPayload::ToData(ToData::Batch { .. })
-            ) {
+            if matches!(waiting.message().content, PeerPayload::Resync(_) | PeerPayload::Digests(_))
+            {
                 merging.barrier = number;
             }
+            merging.batches.extend(batch_service(waiting.message()).map(|it| (it.clone(), number)));
             merging.last.extend(subject.map(|it| (it, number)));
             waiting.size = Size::of_message(waiting.message());
             merging.size += waiting.size;
         }
         // Bounded by `check`.
         self.messages.push_back(waiting);
+    }
+}
+
+fn batch_service(message: &PeerMessage) -> Option<&DataInfoId> {
+    match &message.content {
+        PeerPayload::ToData(ToData::Batch { data_info_id, .. }) => Some(data_info_id),
+        _ => None,
     }
 }
 

@@ -197,7 +197,7 @@ fn a_registration_replaces_its_predecessor_unless_a_resync_is_between_them() {
 }
 
 #[test]
-fn no_registration_moves_before_a_batch() {
+fn no_registration_moves_before_a_batch_of_its_service() {
     let batch = Box::new(Batch {
         holder: Holder::RESTORED,
         stored: vec![publisher("p", 2)],
@@ -205,10 +205,13 @@ fn no_registration_moves_before_a_batch() {
         dropped: Vec::new(),
         keeps_others: false,
     });
-    let batch = ToData::Batch { data_info_id: service("s"), token: Token(2), batch };
-    let queued = [put(1), PeerPayload::ToData(batch), put(3)];
+    let of = |name| {
+        let (data_info_id, batch) = (service(name), batch.clone());
+        PeerPayload::ToData(ToData::Batch { data_info_id, token: Token(2), batch })
+    };
 
-    assert_eq!(merged(queued.clone()), queued);
+    assert_eq!(merged([put(1), of("s"), put(3), put(4)]), [put(1), of("s"), put(4)]);
+    assert_eq!(merged([put(1), of("other"), put(3)]), [put(3), of("other")]);
 }
 
 #[test]
