@@ -5,22 +5,22 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::net::SocketAddr;
 
+use rollcall_cluster::history::{BlockPool, Recorder};
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::Journal;
 use rollcall_core::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
-use rollcall_core::history::{BlockPool, Recorder};
 use rollcall_core::limits;
-use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::lifetime::Lifetime;
-use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, RegisterId, Scope};
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::bolt::Protocol;
-use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_core::session::response::ReplyTo;
 use rollcall_core::session::{Event, Session, SessionIdentity};
-use rollcall_core::support::budget::MemoryBudget;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::bolt::Protocol;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, RegisterId, Scope};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::sofa::Boxes;
+use rollcall_protocol::support::budget::MemoryBudget;
+use rollcall_protocol::support::tables::Seed;
 
 const SUBSCRIBERS: u32 = 1000;
 /// Covers the publisher record, the notice, the push body and their containers. Nothing is

@@ -8,6 +8,8 @@ mod execution_profile;
 mod layers;
 #[path = "tidy/log_targets.rs"]
 mod log_targets;
+#[path = "tidy/reexports.rs"]
+mod reexports;
 #[path = "tidy/workflows.rs"]
 mod workflows;
 
@@ -31,13 +33,15 @@ const TOP_LEVEL: [&str; 11] = [
 /// What tools leave behind; none of it is in the repository.
 const LEFT_BY_TOOLS: [&str; 6] =
     ["target", "node_modules", "corpus", "artifacts", "rollcall.data", ".git"];
+/// The crates that `core` is built on. A crate that may import `core` may import these too.
+const BELOW_CORE: &[&str] = &["protocol", "client-core", "cluster", "meta-core"];
 /// Which crates of ours a crate may import, without their prefix `rollcall-`.
 const IMPORTS: [(&str, &[&str]); 14] = [
     ("core/protocol", &[]),
     ("core/client", &["protocol"]),
     ("core/cluster", &["protocol"]),
     ("core/meta", &["protocol", "cluster"]),
-    ("core", &["protocol", "client-core", "cluster", "meta-core"]),
+    ("core", BELOW_CORE),
     ("io", &["protocol", "cluster"]),
     ("roles/base", &["core", "io"]),
     ("roles/meta", &["protocol", "cluster", "meta-core", "io"]),
@@ -273,8 +277,10 @@ fn imports_point_down() {
     let mut faults = Vec::new();
     for (folder, allowed) in IMPORTS {
         for dependency in dependencies(folder) {
-            let ours = dependency.starts_with("rollcall")
-                && !allowed.contains(&dependency.trim_start_matches("rollcall-"));
+            let name = dependency.trim_start_matches("rollcall-");
+            let is_allowed =
+                allowed.contains(&name) || allowed.contains(&"core") && BELOW_CORE.contains(&name);
+            let ours = dependency.starts_with("rollcall") && !is_allowed;
             let runtime = matches!(dependency.as_str(), "glommio" | "io-uring") && folder != "io";
             if ours || runtime {
                 faults.push(format!("{folder}/Cargo.toml: must not depend on {dependency}"));

@@ -3,15 +3,13 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use rollcall_core::auth::{AccessKey, AccessKeys, AdminRole, Pattern, Permission};
-use rollcall_core::cluster::link::Secret;
-use rollcall_core::encoding::hessian::Writer;
-use rollcall_core::meta::{MetaCommand, MetaState};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::bolt::{CODEC_HESSIAN, Frame, Kind, Protocol};
-use rollcall_core::protocol::sofa::{
-    Credentials, EventType, PublisherRegister, publisher_register,
-};
+use rollcall_cluster::link::Secret;
+use rollcall_meta_core::auth::{AccessKey, AccessKeys, AdminRole, Pattern, Permission};
+use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::bolt::{CODEC_HESSIAN, Frame, Kind, Protocol};
+use rollcall_protocol::encoding::hessian::Writer;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::sofa::{Credentials, EventType, PublisherRegister, publisher_register};
 
 const NOW_MS: u64 = 1_795_322_700_000;
 

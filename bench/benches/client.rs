@@ -4,14 +4,14 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use rollcall_core::client::{
+use rollcall_client_core::{
     Change, ClientIdentity, ClientMachine, ProviderLists, RegistrationKey, ServerEvent,
 };
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
-use rollcall_core::protocol::bolt::{CODEC_HESSIAN, Frame, Kind, Protocol};
-use rollcall_core::protocol::sofa::Boxes;
-use rollcall_core::protocol::sofa::received_data::{self, Prefix};
+use rollcall_protocol::bolt::{CODEC_HESSIAN, Frame, Kind, Protocol};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId, Scope};
+use rollcall_protocol::sofa::Boxes;
+use rollcall_protocol::sofa::received_data::{self, Prefix};
 
 /// The number of separate clients. With this many, a client's memory has left the CPU cache before
 /// its next push.

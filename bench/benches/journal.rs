@@ -13,11 +13,11 @@ use rollcall_core::data::journal::replay::{Replay, Replayed};
 use rollcall_core::data::journal::segment::{
     BLOCK_BYTES, ExpectedSegment, Scanned, Scanner, SegmentHeader, SegmentWriter,
 };
-use rollcall_core::model::lifetime::Registered;
-use rollcall_core::model::names::{DataInfoId, Interner, RegisterId};
-use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::names::{DataInfoId, Interner, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::tables::Seed;
 
 /// Clients that keep republishing, each to its own service, in batches of `RUN` registrations.
 const CLIENTS: usize = 2;

@@ -11,26 +11,25 @@ use std::process::Command;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use rollcall_core::cluster::exchange::{ToData, Token};
+use rollcall_cluster::exchange::{ToData, Token};
+use rollcall_cluster::history::{BlockPool, Recorder};
 use rollcall_core::data::journal::Journal;
 use rollcall_core::data::{self, Data};
 use rollcall_core::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
-use rollcall_core::history::{BlockPool, Recorder};
-use rollcall_core::machine::{Instant, Machine, Now};
-use rollcall_core::model::lifetime::Lifetime;
-use rollcall_core::model::lifetime::Registered;
-use rollcall_core::model::names::{
-    ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId, RegisterId, Scope,
-};
-use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::bolt::{CODEC_HESSIAN, Protocol};
-use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_core::session::response::ReplyTo;
 use rollcall_core::session::{self, Session, SessionIdentity};
-use rollcall_core::support::budget::MemoryBudget;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::bolt::{CODEC_HESSIAN, Protocol};
+use rollcall_protocol::machine::{Instant, Machine, Now};
+use rollcall_protocol::model::lifetime::{Lifetime, Registered};
+use rollcall_protocol::model::names::{
+    ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId, RegisterId, Scope,
+};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::sofa::Boxes;
+use rollcall_protocol::support::budget::MemoryBudget;
+use rollcall_protocol::support::tables::Seed;
 
 const NODE: NodeId = NodeId(1);
 const ME: NodeCore = NodeCore { node: NODE, core: CoreId(0) };

@@ -5,13 +5,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use rollcall_core::cluster::exchange::{ToData, ToSession, Token};
-use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
-use rollcall_core::cluster::slots::{Epoch, Slot, TableVersion};
-use rollcall_core::model::lifetime::Registered;
-use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, NodeId, RegisterId};
-use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
-use rollcall_core::model::version::DatumVersion;
+use rollcall_cluster::exchange::{ToData, ToSession, Token};
+use rollcall_cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
+use rollcall_cluster::slots::{Epoch, Slot, TableVersion};
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::names::{
+    ConnectId, CoreId, DataInfoId, Incarnation, NodeId, RegisterId,
+};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
 
 const PUBLISHERS: u64 = 10_000;
 /// The size of each published value.

@@ -3,12 +3,12 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use rollcall_core::cluster::link::Roles;
-use rollcall_core::cluster::slots::assigner::{NodeZones, assign, assign_initial};
-use rollcall_core::cluster::slots::{
+use rollcall_cluster::link::Roles;
+use rollcall_cluster::slots::assigner::{NodeZones, assign, assign_initial};
+use rollcall_cluster::slots::{
     NodeState, SlotCount, SlotRow, SlotTable, SlotTableNode, TableVersion,
 };
-use rollcall_core::model::names::{DataInfoId, Incarnation, NodeId};
+use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeId};
 
 /// Replicas per slot, including the owner.
 const REPLICAS: usize = 3;

@@ -7,10 +7,10 @@
 use std::hint::black_box;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
-use rollcall_core::protocol::bolt::{Head, Kind, Protocol, Shared, Status, decode};
-use rollcall_core::protocol::sofa::received_data::{self, Prefix, encode_body, write_prefix};
-use rollcall_core::protocol::sofa::{
+use rollcall_protocol::bolt::{Head, Kind, Protocol, Shared, Status, decode};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId, Scope};
+use rollcall_protocol::sofa::received_data::{self, Prefix, encode_body, write_prefix};
+use rollcall_protocol::sofa::{
     BaseRegister, Boxes, ConfiguratorRegister, EventType, PublisherRegister, PushResult,
     ReceivedData, RegisterResponse, Request, SubscriberRegister, SyncConfigRequest,
     SyncConfigResponse, acknowledgement, configurator_register, publisher_register,
@@ -93,7 +93,7 @@ fn frames(c: &mut Criterion) {
         framed(Protocol::V1, Kind::Response { status: Status::Success }, result::CLASS, &result);
     group.bench_function("acknowledgement", |b| {
         b.iter(|| match decode(black_box(&response)) {
-            Ok(rollcall_core::protocol::bolt::Decoded::Frame { frame, .. }) => {
+            Ok(rollcall_protocol::bolt::Decoded::Frame { frame, .. }) => {
                 Some(acknowledgement(&frame))
             }
             _ => None,
@@ -156,7 +156,7 @@ fn responses(c: &mut Criterion) {
     group.bench_function("sync_config_response", |b| {
         b.iter(|| {
             out.clear();
-            rollcall_core::protocol::sofa::sync_config_response::write_success(
+            rollcall_protocol::sofa::sync_config_response::write_success(
                 &mut out,
                 black_box(["DefaultDataCenter"]).into_iter(),
             );
@@ -169,7 +169,7 @@ fn responses(c: &mut Criterion) {
         b.iter(|| RegisterResponse::decode(black_box(&response)).is_ok())
     });
     let sync = written(|out| {
-        rollcall_core::protocol::sofa::sync_config_response::write_success(
+        rollcall_protocol::sofa::sync_config_response::write_success(
             out,
             ["DefaultDataCenter"].into_iter(),
         )

@@ -20,16 +20,17 @@ mod stored;
 
 use std::sync::Arc;
 
-use crate::cluster::load::LoadSigns;
-use crate::cluster::peer_message::{PeerMessage, PeerPayload};
-use crate::cluster::slots::SlotTable;
+use rollcall_cluster::load::LoadSigns;
+use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::slots::SlotTable;
+use rollcall_meta_core::membership::silent_session_nodes;
+use rollcall_protocol::machine::{Instant, Machine, Now, earliest};
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, Incarnation, NodeCore, NodeId};
+use rollcall_protocol::support::tables::Seed;
+
 use crate::data::{self, Data};
 use crate::limits;
-use crate::machine::{Instant, Machine, Now, earliest};
-use crate::meta::membership::silent_session_nodes;
-use crate::model::names::{ConnectId, DataInfoId, Incarnation, NodeCore, NodeId};
 use crate::session::{self, Session};
-use crate::support::tables::Seed;
 
 pub use observer::{NoObserver, Observer};
 pub use output::{ClientEffect, FederationEffect, Output};

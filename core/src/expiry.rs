@@ -6,8 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rollcall_protocol::machine::Instant;
+
 use crate::limits::ClientTimes;
-use crate::machine::Instant;
 
 /// The obstacles that one state machine knows of.
 #[derive(Clone, Copy, Debug, Default)]

@@ -3,7 +3,7 @@
 //! Start with [`engine`], which joins the [`session`] and [`data`] roles of one core. The modules
 //! are declared from the top down: each imports only those after it.
 //!
-//! This crate may use only the other crates under `core/`, and re-exports them. None of them has a
+//! This crate may use only the other crates under `core/`. None of them has a
 //! socket, clock, randomness or `async`, so the simulator runs the same code as a node.
 //!
 //! # Stability
@@ -46,16 +46,11 @@ mod expiry;
 
 pub mod limits;
 
-// The crates below this one.
-pub use rollcall_client_core as client;
-pub use rollcall_cluster::{self as cluster, admission, history, pressure, stats};
-pub use rollcall_meta_core::{self as meta, auth};
-pub use rollcall_protocol::{self as protocol, encoding, machine, model, support};
+// The stable codecs.
+pub use rollcall_protocol::encoding::hessian;
+pub use rollcall_protocol::{bolt, sofa as message};
 
-pub use encoding::hessian;
-pub use protocol::{bolt, sofa as message};
-
-// The old paths of internal modules.
+// The old paths of the crates below this one, and of internal modules.
 #[doc(hidden)]
 pub use {
     auth as access,
@@ -69,9 +64,16 @@ pub use {
     support::{budget, sets, tables},
     virtual_connections as gateway_table,
 };
+#[doc(hidden)]
+pub use {
+    rollcall_client_core as client,
+    rollcall_cluster::{self as cluster, admission, history, pressure, stats},
+    rollcall_meta_core::{self as meta, auth},
+    rollcall_protocol::{self as protocol, encoding, machine, model, support},
+};
 
 #[doc(hidden)]
 pub mod nacos {
-    pub use crate::protocol::grpc;
-    pub use crate::protocol::nacos::*;
+    pub use rollcall_protocol::grpc;
+    pub use rollcall_protocol::nacos::*;
 }

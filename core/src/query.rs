@@ -13,18 +13,18 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use rollcall_cluster::slots::Slot;
+use rollcall_cluster::stats::Stats;
+use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::listeners::ListenerList;
+use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId, Scope};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::version::DatumVersion;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::slots::Slot;
 use crate::gateway::cut_offs::{ClientAccess, KeyPlan};
-use crate::meta::config_store::ConfigKey;
-use crate::model::clients::ClientSelector;
-use crate::model::listeners::ListenerList;
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId, Scope};
-use crate::model::publisher::Publisher;
-use crate::model::version::DatumVersion;
-use crate::protocol::instance_text::InstanceAddress;
-use crate::stats::Stats;
 
 pub(crate) use page_builder::{PageBuilder, RowSize};
 use topic::TopicKey;

@@ -34,20 +34,22 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use rollcall_protocol::machine::{Instant, Now, earliest};
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
+use rollcall_protocol::model::memory;
+use rollcall_protocol::model::names::{ConnectId, CoreId, Interner, Name};
+use rollcall_protocol::nacos::Visibility;
+use rollcall_protocol::nacos::sdk::Sdk;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::budget::{MemoryBudget, RemovalAllowance};
+use rollcall_protocol::support::tables::{Seed, SeededMap};
+
 use crate::engine::ClientEffect;
 use crate::gateway::list_times::ListClock;
-use crate::gateway::{Guard, Refusal, RefusalKind, answers};
+use crate::gateway::{Guard, answers};
 use crate::limits;
-use crate::machine::{Instant, Now, earliest};
-use crate::model::closing::{CloseReason, SocketEndedBy};
-use crate::model::memory;
-use crate::model::names::{ConnectId, CoreId, Interner, Name};
-use crate::protocol::nacos::Visibility;
-use crate::protocol::nacos::sdk::Sdk;
 use crate::session::Session;
 use crate::session::core_message::Barrier;
-use crate::support::budget::{MemoryBudget, RemovalAllowance};
-use crate::support::tables::{Seed, SeededMap};
 
 pub use connection::ClientKind;
 use connection::{Connections, QueuedEvent};

@@ -25,13 +25,12 @@ mod settings;
 
 use std::time::Duration;
 
+use rollcall_protocol::machine::{Instant, Now, earliest};
+
 use crate::engine::{ClientEffect, Output};
 use crate::gateway::leases::LeaseEvent;
-use crate::limits;
-use crate::machine::{Instant, Now, earliest};
 use crate::session::core_message::CoreMessage;
-use crate::{data, session};
-
+use crate::{data, limits, session};
 use admission::AdmissionDriver;
 use congestion::Congestion;
 use departures::Departures;

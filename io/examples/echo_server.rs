@@ -8,6 +8,7 @@ use std::env;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use rollcall_cluster::admission::connections::{Admission, ConnectionLimits};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{
     CoreAssignment, WakeHandle, Wakeup, available_cpus, plan_cores, prepare_process, run_control,
@@ -16,11 +17,11 @@ use rollcall_io::executor::{
 use rollcall_io::listener::bind_all;
 use rollcall_io::mesh::{self, Mesh, MeshAddress};
 use rollcall_io::net::{
-    Admission, ConnectionLimits, Flow, FrameLen, FrameService, Framing, Net, NetOptions, Outgoing,
-    SocketEndedBy, TransportKind,
+    Flow, FrameLen, FrameService, Framing, Net, NetOptions, Outgoing, TransportKind,
 };
 use rollcall_io::probe::probe;
 use rollcall_io::signal::Signals;
+use rollcall_protocol::model::closing::SocketEndedBy;
 use rollcall_protocol::model::names::{ConnectId, CoreId};
 
 /// Frames with a four-byte length prefix.

@@ -14,17 +14,19 @@ mod tests;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::fmt;
-use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
+use rollcall_cluster::admission::HandshakeQueue;
+use rollcall_cluster::admission::connections::Admission;
 use rollcall_cluster::stats::Stats;
 use rollcall_protocol::bolt::Measured;
 use rollcall_protocol::grpc::{self, GrpcConnection, GrpcMemory, Http2Error};
 use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_protocol::model::names::{ConnectId, CoreId};
 use rollcall_protocol::model::traffic::ClientTraffic;
 use rollcall_protocol::refusal::Refusal;
@@ -33,11 +35,9 @@ use crate::buffer_budget::{BufferAccount, BufferKind};
 use crate::executor::WakeHandle;
 use crate::http::Http2Connection;
 use crate::net::{
-    self, Admission, CloseReason, Flow, FrameLen, Framing, HandshakeQueue, Net, NetOptions,
-    Outgoing, SocketBacklog, SocketEndedBy, TransportKind,
+    self, Flow, FrameLen, Framing, Net, NetOptions, Outgoing, SocketBacklog, TransportKind,
 };
 use crate::tls::PeerCertificate;
-
 use client::GrpcClient;
 use closing::Closing;
 use proxied::ProxiedGrpc;

@@ -34,12 +34,11 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use bytes::Bytes;
+use rollcall_cluster::admission::HandshakeQueue;
 use rollcall_protocol::support::transfer_memory::TransferMemory;
 
 use crate::executor::rt::{sleep, spawn};
 use crate::runtime;
-
-use crate::net::HandshakeQueue;
 use handshakes::HttpHandshakes;
 use permits::{HttpPermits, StopMode};
 

@@ -58,8 +58,9 @@ pub use errors::{LinkRequestError, SendError, StreamError};
 pub use exit_watch::{ExitWatch, PeerPort};
 pub use identify::identify_peers;
 pub use local::LinkEndpoint;
-pub use peer_messages::{PeerArrival, PeerMessenger};
+pub use peer_messages::PeerMessenger;
 pub use probe::refuses_connections;
+pub use rollcall_cluster::arrival::PeerArrival;
 pub use table::{Direction, LinkCounts, LinkInfo, LinkTable};
 
 /// A future reply, or `None` if the request cannot be served.

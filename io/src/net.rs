@@ -46,7 +46,8 @@ pub use rollcall_cluster::admission::connections::{
     Admission, AdmissionError, AppPermit, ConnectionLimits, ConnectionPermit, ConnectionlessPermit,
     LimitKey,
 };
-pub use service::{CloseReason, Flow, FrameLen, FrameService, Framing, SocketEndedBy};
+pub use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
+pub use service::{Flow, FrameLen, FrameService, Framing};
 pub use settings::NetOptions;
 
 use crate::buffer_budget::BufferAccount;

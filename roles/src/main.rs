@@ -14,15 +14,15 @@ use rollcall::cli::certificates::{CertificateFolder, CertificateKind};
 use rollcall::cli::client::CommandClient;
 use rollcall::cli::connect::{self, Listener, load};
 use rollcall::cli::error::Error;
-use rollcall::cli::output::{Output, report};
 use rollcall::cli::shell::{self, Nodes};
 use rollcall::cli::{
     backup, check_config, completion, demo, emergency, ignored_flags, import_nacos, journal,
     sofaregistry, status, top,
 };
-use rollcall::node;
+use rollcall_base::output::{Output, report};
 use rollcall_base::process::exit::Exit;
 use rollcall_base::{host, log};
+use rollcall_node as node;
 
 fn main() -> ExitCode {
     install_panic_hook();

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use rollcall::config::{Config, FlagValue, MaskedString, RawSettings};
+use rollcall_base::config::{Config, FlagValue, MaskedString, RawSettings};
 
 #[path = "config/aliases.rs"]
 mod aliases;

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::thread;
 
-use rollcall_core::admission::OVERLOADED;
+use rollcall_cluster::admission::OVERLOADED;
 use rollcall_core::limits;
 use rollcall_tests::frame::Frame;
 use rollcall_tests::grpc::NacosGrpcClient;

@@ -12,10 +12,10 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, date_time_ymd};
-use rollcall_core::cluster::link::{
+use rollcall_cluster::link::{
     Advertised, DialTarget, Handshake, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles,
 };
-use rollcall_core::model::names::NodeId;
+use rollcall_protocol::model::names::NodeId;
 use rollcall_tests::addresses::free_port;
 use rollcall_tests::frame::Frame;
 use rollcall_tests::program::signal;

@@ -8,10 +8,10 @@ use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rollcall_core::data::journal::JournalFile;
 use rollcall_core::data::journal::manifest::{CurrentGeneration, Manifest};
 use rollcall_core::data::journal::record::Record;
 use rollcall_core::data::journal::segment::{BLOCK_BYTES, ExpectedSegment, Scanned, Scanner, Tail};
+use rollcall_protocol::model::disk::JournalFile;
 use rollcall_tests::journal::{clock_version, write_journal};
 use rollcall_tests::{Options, Random, Rollcall, Text, cpu};
 

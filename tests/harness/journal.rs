@@ -5,17 +5,17 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rollcall_core::cluster::slots;
-use rollcall_core::data::journal::JournalFile;
+use rollcall_cluster::slots;
 use rollcall_core::data::journal::manifest::{CurrentGeneration, Manifest};
 use rollcall_core::data::journal::record::JournalEntry;
 use rollcall_core::data::journal::segment::{SegmentHeader, SegmentWriter};
-use rollcall_core::model::lifetime::Registered;
-use rollcall_core::model::names::{
+use rollcall_protocol::model::disk::JournalFile;
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::names::{
     DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DEFAULT_ZONE, DataInfoId, RegisterId,
 };
-use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
-use rollcall_core::model::version::DatumVersion;
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
 
 use crate::{Rollcall, eventually};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
 
-use rollcall_core::auth::Signer;
+use rollcall_protocol::sofa::Signer;
 
 use crate::access::Key;
 use crate::hessian::Value;

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, CommandResult};
-use rollcall_core::meta::consensus::{
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::cluster::{ClusterCommand, ClusterState, CommandResult};
+use rollcall_meta_core::consensus::{
     Consensus, ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
 };
-use rollcall_core::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
 
 use crate::model_log::{ModelConsensus, ModelLog};
 use crate::random::Random;

@@ -5,17 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rollcall_core::data;
+use rollcall_core::data::journal::ExistingLog;
 use rollcall_core::data::journal::manifest::Manifest;
 use rollcall_core::data::journal::replay::{Replay, Replayed};
 use rollcall_core::data::journal::segment::{
     ExpectedSegment, Scanned, Scanner, SegmentHeader, Tail,
 };
-use rollcall_core::data::journal::{
-    DiskFailure, DiskOperation, DiskQueue, ExistingLog, JournalFile,
-};
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::Interner;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::disk::{DiskFailure, DiskOperation, DiskQueue, JournalFile};
+use rollcall_protocol::model::names::Interner;
+use rollcall_protocol::support::tables::Seed;
 
 use crate::random::Random;
 

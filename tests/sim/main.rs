@@ -17,7 +17,7 @@ use std::thread;
 use std::time::Duration;
 
 use rollcall_core::data::journal::Durability;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::support::tables::Seed;
 
 use random::Random;
 use soak::Soak;

@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, CommandResult, next_generation};
-use rollcall_core::meta::consensus::{
+use rollcall_meta_core::cluster::{ClusterCommand, ClusterState, CommandResult, next_generation};
+use rollcall_meta_core::consensus::{
     Consensus, ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
 };
-use rollcall_core::model::names::NodeId;
+use rollcall_protocol::model::names::NodeId;
 
 /// The result of a proposal, with the log index that its node must reach before it gets the result.
 type ProposalAnswer = (LogIndex, ProposalId, Result<CommandResult, NotCommitted>);

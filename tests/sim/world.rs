@@ -34,8 +34,8 @@ mod sockets;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use rollcall_core::machine::Instant;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::support::tables::Seed;
 
 use nodes::SimWorld;
 

@@ -297,7 +297,7 @@ fn paths(code: &str) -> Vec<String> {
 }
 
 /// Appends the paths of the use tree at the start of `text`, and returns the text after it.
-fn expand<'a>(prefix: &str, text: &'a str, found: &mut Vec<String>) -> &'a str {
+pub(super) fn expand<'a>(prefix: &str, text: &'a str, found: &mut Vec<String>) -> &'a str {
     let (path, mut rest) = text.split_at(text.find(|c| !is_of_path(c)).unwrap_or(text.len()));
     let path = format!("{prefix}{path}");
     if !(path.ends_with("::") && rest.starts_with('{')) {
@@ -311,12 +311,12 @@ fn expand<'a>(prefix: &str, text: &'a str, found: &mut Vec<String>) -> &'a str {
     rest.strip_prefix('}').unwrap_or(rest)
 }
 
-fn is_of_path(c: char) -> bool {
+pub(super) fn is_of_path(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_' || c == ':'
 }
 
 /// The segments of `path` from the crate root, as `module` sees it.
-fn resolve<'a>(module: &[&'a str], path: &'a str) -> Vec<&'a str> {
+pub(super) fn resolve<'a>(module: &[&'a str], path: &'a str) -> Vec<&'a str> {
     let mut resolved = module.to_vec();
     for segment in path.split("::") {
         match segment {

@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::dns::names::address_label;
-use rollcall_core::protocol::dns::target::DnsTarget;
+use rollcall_protocol::dns::names::address_label;
+use rollcall_protocol::dns::target::DnsTarget;
+use rollcall_protocol::model::names::DataInfoId;
 use rollcall_tests::Random;
 use rollcall_tests::dns::{RecordType, ResponseCode, encode_query, with_edns};
 

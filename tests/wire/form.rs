@@ -1,7 +1,7 @@
 //! Seeded property tests of the parser for queries and forms.
 
-use rollcall_core::protocol::http::Parameters;
-use rollcall_core::protocol::nacos::Form;
+use rollcall_protocol::http::Parameters;
+use rollcall_protocol::nacos::Form;
 use rollcall_tests::Random;
 
 use crate::entry_points::nacos_form;

@@ -9,38 +9,37 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
 use bincode::Options;
-use rollcall_core::cluster::exchange::{
+use rollcall_cluster::exchange::{
     self, BatchVerdict, ClaimEvent, Denial, OwnerLimit, ToData, ToSession,
 };
-use rollcall_core::cluster::link::{
-    Advertised, DialTarget, Hello, LinkNotice, ProtocolRange, Roles,
-};
-use rollcall_core::cluster::load::LoadSigns;
-use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
-use rollcall_core::cluster::replication::ToReplica;
-use rollcall_core::cluster::slots::{self, NodeState, SlotCount};
+use rollcall_cluster::link::{Advertised, DialTarget, Hello, LinkNotice, ProtocolRange, Roles};
+use rollcall_cluster::load::LoadSigns;
+use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::replication::ToReplica;
+use rollcall_cluster::slots::{self, NodeState, SlotCount};
+use rollcall_core::gateway::Protocol;
 use rollcall_core::gateway::homes::LeaseSubject;
 use rollcall_core::gateway::leases::{
     LeaseAction, LeaseContent, LeaseMessage, LeaseReply, OfferOutcome,
 };
-use rollcall_core::gateway::{Protocol, RefusalKind};
-use rollcall_core::meta::cluster::{
+use rollcall_core::older_peers::leases::{OldContent, OldMessage, OldOutcome};
+use rollcall_core::query::names::{NamePage, NameQuery, ServiceContent};
+use rollcall_core::query::totals::{RegistryTotals, TotalsQuery};
+use rollcall_meta_core::cluster::{
     ClusterCommand, ClusterId, ClusterState, NodeRecord, TableRound,
 };
-use rollcall_core::meta::config_store::{
+use rollcall_meta_core::config_store::{
     ConfigAttributes, ConfigBatch, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey,
     ConfigPart, ConfigRefusal, ConfigVersion, EntryRecord, GrayChange, GrayRule, HistoryCursor,
     VersionSummary,
 };
-use rollcall_core::meta::membership::{
+use rollcall_meta_core::membership::{
     FailoverRoom, HealthReport, HealthSummary, NodeMemory, RoundRequest,
 };
-use rollcall_core::meta::planner::NodeCondition;
-use rollcall_core::meta::{MetaCommand, RegistrationSide, Switch};
-use rollcall_core::model::names::{ClientClass, NodeId, RegisterId};
-use rollcall_core::older_peers::leases::{OldContent, OldMessage, OldOutcome};
-use rollcall_core::query::names::{NamePage, NameQuery, ServiceContent};
-use rollcall_core::query::totals::{RegistryTotals, TotalsQuery};
+use rollcall_meta_core::planner::NodeCondition;
+use rollcall_meta_core::{MetaCommand, RegistrationSide, Switch};
+use rollcall_protocol::model::names::{ClientClass, NodeId, RegisterId};
+use rollcall_protocol::refusal::RefusalKind;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 use serde_reflection::{Samples, Tracer, TracerConfig};

@@ -1,8 +1,6 @@
 //! Bolt frames: every recording decodes to the fields in its index and encodes to the same bytes.
 
-use rollcall_core::protocol::bolt::{
-    Decoded, Frame, FrameError, Head, Kind, Protocol, Shared, decode,
-};
+use rollcall_protocol::bolt::{Decoded, Frame, FrameError, Head, Kind, Protocol, Shared, decode};
 use serde_json::Value as Json;
 
 use crate::golden::{Recording, cuts, recordings};

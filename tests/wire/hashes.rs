@@ -2,8 +2,8 @@
 //! definitions in `docs/architecture/formats.md`. Private hashes have such tests beside their code.
 
 use rollcall_core::gateway::homes::{HomeCandidate, Homes, LeaseSubject};
-use rollcall_core::model::names::{CoreId, DataInfoId, NodeCore, NodeId, RegisterId};
-use rollcall_core::protocol::{dns, json};
+use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeCore, NodeId, RegisterId};
+use rollcall_protocol::{dns, json};
 
 /// For each of twelve ports, those of the nodes 1 to 5 that consider themselves its home.
 fn homes(is_home: impl Fn(u16, NodeId) -> bool) -> Vec<u64> {

@@ -1,12 +1,12 @@
 //! Hostile input: small bodies that would exhaust a naive decoder's memory, stack or time.
 
-use rollcall_core::encoding::hessian::{HessianError, Value};
 use rollcall_core::limits::{
     BOXES_PER_PUBLISHER_MAX, FRAME_BYTES_MAX, HESSIAN_CLASSES_MAX, HESSIAN_DEPTH_MAX,
     HESSIAN_FIELDS_MAX, HESSIAN_VALUES_MAX, NAME_BYTES_MAX,
 };
-use rollcall_core::protocol::bolt::{Decoded, FrameError, decode};
-use rollcall_core::protocol::sofa::{
+use rollcall_protocol::bolt::{Decoded, FrameError, decode};
+use rollcall_protocol::encoding::hessian::{HessianError, Value};
+use rollcall_protocol::sofa::{
     MessageError, PublisherRegister, ReceivedData, publisher_register, received_data,
 };
 

@@ -1,11 +1,11 @@
 //! Messages: recorded bodies decode correctly, responses match the Java library's bytes, and
 //! payloads are forwarded intact.
 
-use rollcall_core::encoding::hessian::{Value, Writer};
-use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
-use rollcall_core::protocol::bolt::{Frame, Kind, Protocol};
-use rollcall_core::protocol::sofa::received_data::{Prefix, body_len, encode_body, write_prefix};
-use rollcall_core::protocol::sofa::{
+use rollcall_protocol::bolt::{Frame, Kind, Protocol};
+use rollcall_protocol::encoding::hessian::{Value, Writer};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId, Scope};
+use rollcall_protocol::sofa::received_data::{Prefix, body_len, encode_body, write_prefix};
+use rollcall_protocol::sofa::{
     Acknowledgement, BaseRegister, Boxes, EventType, PublisherRegister, PushResult,
     ReceivedConfigData, ReceivedData, RegisterResponse, Request, SubscriberRegister,
     SyncConfigResponse, acknowledgement, multi_received_data,
@@ -232,17 +232,13 @@ fn a_push_to_one_more_subscriber_allocates_nothing() {
         local_zone: "z",
     };
     let ids = [RegisterId::new("1935ae4c-63bf-47d0-b359-6d4f97c00492")];
-    let shared = rollcall_core::protocol::bolt::Shared::of(b"a body");
+    let shared = rollcall_protocol::bolt::Shared::of(b"a body");
     let mut out = Vec::with_capacity(1 << 10);
 
     let ((), usage) = measured(|| {
-        let class = rollcall_core::protocol::sofa::received_data::CLASS;
-        let head = rollcall_core::protocol::bolt::Head::request(
-            Protocol::V2 { crc: true },
-            1,
-            4_000,
-            class,
-        );
+        let class = rollcall_protocol::sofa::received_data::CLASS;
+        let head =
+            rollcall_protocol::bolt::Head::request(Protocol::V2 { crc: true }, 1, 4_000, class);
         let begun = head.begin(&mut out);
         write_prefix(&mut out, &prefix, ids.iter());
         assert!(matches!(begun.finish_with_shared(&mut out, shared), Ok(Some(_))));

@@ -1,7 +1,7 @@
 //! Runs the fuzz targets' entry points on mutated recordings: a small, deterministic sample of a
 //! fuzzing run.
 
-use rollcall_core::cluster::link::{Handshake, LinkFrame, LinkFrameKind};
+use rollcall_cluster::link::{Handshake, LinkFrame, LinkFrameKind};
 
 use crate::entry_points::{
     bolt_frame, dns_question, grpc_frames, hessian_value, journal_segment, nacos_form,

@@ -1,7 +1,7 @@
 //! Seeded property tests of the HTTP/2 connection, of HPACK and of the SQL reader. The properties are
 //! those of the fuzz targets, in `tests/fuzz/src/`.
 
-use rollcall_core::protocol::grpc::hpack::HpackDecoder;
+use rollcall_protocol::grpc::hpack::HpackDecoder;
 use rollcall_tests::Random;
 
 use crate::allocation::measured;

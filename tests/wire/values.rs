@@ -1,7 +1,7 @@
 //! Hessian values: every recording decodes to the value in its index and encodes to the same bytes
 //! as in Java.
 
-use rollcall_core::encoding::hessian::Value;
+use rollcall_protocol::encoding::hessian::Value;
 use serde_json::Value as Json;
 
 use crate::golden::{Recording, cuts, recordings, units};

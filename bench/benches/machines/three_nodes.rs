@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput};
-use rollcall_core::cluster::link::{HEADER_BYTES, Roles};
-use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder};
-use rollcall_core::cluster::slots::assigner::TargetAssignment;
-use rollcall_core::cluster::slots::{NodeState, SessionNode, SlotTable, SlotTableNode};
+use rollcall_cluster::link::{HEADER_BYTES, Roles};
+use rollcall_cluster::peer_message::{PeerDecoder, PeerEncoder};
+use rollcall_cluster::slots::assigner::TargetAssignment;
+use rollcall_cluster::slots::{NodeState, SessionNode, SlotTable, SlotTableNode};
 use rollcall_core::limits;
-use rollcall_core::model::names::{Incarnation, NodeId};
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
+use rollcall_protocol::model::names::{Incarnation, NodeId};
 
 use super::{BATCH, BenchCore, counted, now, register_id, registration, service, set_counting};
 

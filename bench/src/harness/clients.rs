@@ -12,15 +12,14 @@ use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
-use rollcall_core::protocol::bolt::{Decoded, Frame, FrameError, decode};
+use rollcall_protocol::bolt::{Decoded, Frame, FrameError, decode};
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use socket2::{Domain, Socket, Type};
 
-use crate::harness::interrupt;
 use crate::harness::netns::NetnsGuard;
 use crate::harness::retries::Retries;
 use crate::harness::tls::TlsClient;
-use crate::harness::wire;
+use crate::harness::{interrupt, wire};
 
 /// Bytes read from a socket at a time.
 const READ_BYTES: usize = 256 << 10;

@@ -4,8 +4,8 @@
 use std::io;
 use std::time::Duration;
 
-use rollcall_core::protocol::bolt::{Frame, Kind, Status};
-use rollcall_core::protocol::sofa::{RegisterResponse, received_data};
+use rollcall_protocol::bolt::{Frame, Kind, Status};
+use rollcall_protocol::sofa::{RegisterResponse, received_data};
 
 use crate::harness::clients::{Clients, FrameHandler};
 use crate::harness::wire;

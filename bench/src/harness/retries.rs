@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use rollcall_core::admission::OVERLOADED;
-use rollcall_core::protocol::bolt::{Frame, Kind};
+use rollcall_cluster::admission::OVERLOADED;
+use rollcall_protocol::bolt::{Frame, Kind};
 
 use crate::harness::clients::first_frame;
 use crate::harness::passive_clients::is_accepted;
@@ -83,7 +83,7 @@ pub(crate) fn is_overloaded(response: &Frame<'_>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::protocol::sofa::register_response::write_retry;
+    use rollcall_protocol::sofa::register_response::write_retry;
 
     use super::*;
 

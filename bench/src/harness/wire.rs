@@ -5,10 +5,10 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 use std::iter;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
-use rollcall_core::protocol::bolt::{Frame, Head, Kind, Protocol, Status};
-use rollcall_core::protocol::sofa::received_data::{self, Prefix};
-use rollcall_core::protocol::sofa::{
+use rollcall_protocol::bolt::{Frame, Head, Kind, Protocol, Status};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId, Scope};
+use rollcall_protocol::sofa::received_data::{self, Prefix};
+use rollcall_protocol::sofa::{
     BaseRegister, Boxes, PublisherRegister, PushResult, ReceivedData, SubscriberRegister,
     publisher_register, result, subscriber_register,
 };
@@ -137,7 +137,7 @@ pub(crate) fn oversized_push(frame: &[u8]) -> Frame<'_> {
     Frame {
         protocol: Protocol::V1,
         kind: Kind::Request { timeout_ms: TIMEOUT_MS },
-        codec: rollcall_core::protocol::bolt::CODEC_HESSIAN,
+        codec: rollcall_protocol::bolt::CODEC_HESSIAN,
         request_id: request_id_of(frame),
         class: received_data::CLASS.as_bytes(),
         header: &[],
@@ -164,7 +164,7 @@ pub(crate) fn acknowledgement() -> Vec<u8> {
     let head = Head {
         protocol: Protocol::V1,
         kind: Kind::Response { status: Status::Success },
-        codec: rollcall_core::protocol::bolt::CODEC_HESSIAN,
+        codec: rollcall_protocol::bolt::CODEC_HESSIAN,
         request_id: 0,
         class: result::CLASS,
     };

@@ -1,13 +1,12 @@
 //! The clients of a scenario. They run on a thread of their own, while the scenario causes faults,
 //! makes changes and reads what they have seen.
 
-use std::io;
 use std::sync::{Arc, MutexGuard};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use hdrhistogram::Histogram;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::cluster::Cluster;
 use super::context::Run;

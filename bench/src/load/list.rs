@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use memchr::memmem::Finder;
-use rollcall_core::protocol::sofa::ReceivedData;
+use rollcall_protocol::sofa::ReceivedData;
 use serde_json::Value as Json;
 
 use super::plan::{Plan, address_checksum};

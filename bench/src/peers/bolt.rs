@@ -2,8 +2,8 @@
 
 use std::io;
 
-use rollcall_core::protocol::bolt::{Frame, Kind as FrameKind};
-use rollcall_core::protocol::sofa::{Boxes, ReceivedData, received_data};
+use rollcall_protocol::bolt::{Frame, Kind as FrameKind};
+use rollcall_protocol::sofa::{Boxes, ReceivedData, received_data};
 
 use super::{PUBLISHER, PubSubProtocol, Received};
 use crate::harness::clients::first_frame;

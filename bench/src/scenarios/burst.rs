@@ -5,8 +5,8 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use rollcall_core::protocol::bolt::{Frame, Kind};
-use rollcall_core::protocol::sofa::Boxes;
+use rollcall_protocol::bolt::{Frame, Kind};
+use rollcall_protocol::sofa::Boxes;
 use serde_json::json;
 
 use crate::args::Burst;

@@ -11,7 +11,7 @@ mod population;
 use std::io;
 use std::time::{Duration, Instant};
 
-use rollcall_core::stats::Stats;
+use rollcall_cluster::stats::Stats;
 use serde_json::json;
 
 use crate::args::{Capacity, Publish, TEXT_BYTES};

@@ -1,11 +1,10 @@
 //! The `idle` scenario: server and kernel memory per idle connection, subscription and publisher,
 //! and what remains after the clients disconnect.
 
-use std::io;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
-use rollcall_core::protocol::sofa::Boxes;
+use rollcall_protocol::sofa::Boxes;
 use serde_json::json;
 
 use crate::args::Idle;

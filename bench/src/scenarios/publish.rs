@@ -9,8 +9,8 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use rollcall_core::protocol::bolt::{Frame, Kind as FrameKind};
-use rollcall_core::protocol::sofa::Boxes;
+use rollcall_protocol::bolt::{Frame, Kind as FrameKind};
+use rollcall_protocol::sofa::Boxes;
 use serde_json::json;
 
 use crate::args::Publish;
@@ -475,7 +475,7 @@ fn draw(benches: &[PublishBench], outstanding: usize, report: &mut Report) {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::protocol::sofa::PublisherRegister;
+    use rollcall_protocol::sofa::PublisherRegister;
 
     use super::*;
     use crate::harness::clients::first_frame;

@@ -10,8 +10,8 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use rollcall_core::protocol::bolt::{Frame, Kind as FrameKind};
-use rollcall_core::protocol::sofa::{Boxes, received_data};
+use rollcall_protocol::bolt::{Frame, Kind as FrameKind};
+use rollcall_protocol::sofa::{Boxes, received_data};
 use serde_json::json;
 
 use crate::args::Storm;

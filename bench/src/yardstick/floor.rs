@@ -7,8 +7,8 @@
 use std::rc::Rc;
 
 use rollcall_core::limits;
-use rollcall_core::protocol::bolt::{Frame, Head, Kind, Protocol, write_heartbeat_ack};
-use rollcall_core::protocol::sofa::{Boxes, PublisherRegister, publisher_register, received_data};
+use rollcall_protocol::bolt::{Frame, Head, Kind, Protocol, write_heartbeat_ack};
+use rollcall_protocol::sofa::{Boxes, PublisherRegister, publisher_register, received_data};
 
 use super::ring::{BaselineHandler, Broadcast};
 use super::toy;

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use io_uring::types::{BufRingEntry, Fd};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 use rollcall_core::limits;
-use rollcall_core::protocol::bolt::{Decoded, Frame, decode};
+use rollcall_protocol::bolt::{Decoded, Frame, decode};
 
 const ACCEPT: u64 = 1 << 32;
 const RECEIVE: u64 = 2 << 32;

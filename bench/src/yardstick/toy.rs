@@ -1,8 +1,8 @@
 //! The baseline for registrations: decodes each request and responds with success, without a
 //! registry.
 
-use rollcall_core::protocol::bolt::{Frame, Head, Kind, Status, write_heartbeat_ack};
-use rollcall_core::protocol::sofa::{
+use rollcall_protocol::bolt::{Frame, Head, Kind, Status, write_heartbeat_ack};
+use rollcall_protocol::sofa::{
     BaseRegister, PublisherRegister, RegisterResponse, SubscriberRegister, publisher_register,
     register_response,
 };

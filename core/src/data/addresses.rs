@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Publisher, Publishers};
 use smallvec::SmallVec;
 
 use crate::limits;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::{Publisher, Publishers};
-use crate::protocol::instance_text::InstanceAddress;
 
 /// The indexed services, oldest first.
 #[derive(Debug, Default)]

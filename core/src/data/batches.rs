@@ -9,18 +9,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::cluster::digest::ClaimDigest;
-use crate::cluster::exchange::{Batch, BatchVerdict, Denial, OwnerLimit, Removal};
-use crate::limits;
-use crate::machine::Now;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::{Holder, Publisher};
-use crate::protocol::list_size::ListScale;
+use rollcall_cluster::digest::ClaimDigest;
+use rollcall_cluster::exchange::{Batch, BatchVerdict, Denial, OwnerLimit, Removal};
+use rollcall_protocol::list_size::ListScale;
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Publisher};
 
 use super::capacity::ShardCapacity;
 use super::datum::Datum;
 use super::topology::Topology;
 use super::{Effect, ShardState, ShardWriter, memory};
+use crate::limits;
 
 #[cold]
 pub(super) fn on_batch<T: Topology>(

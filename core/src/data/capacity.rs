@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::cluster::exchange::OwnerLimit;
-use crate::model::names::DataInfoId;
-use crate::support::budget::MemoryBudget;
+use rollcall_cluster::exchange::OwnerLimit;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::support::budget::MemoryBudget;
 
 /// The limits of an owner. By default there are none. They apply only to additions, so data loaded
 /// at startup is never refused.

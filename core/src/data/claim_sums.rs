@@ -6,11 +6,11 @@
 //! Held and awaited claims belong to no session, and hidden ones count like listed ones. Tombstones and the
 //! ends of holds and waits therefore change no sum.
 
-use crate::cluster::digest::ClaimDigest;
-use crate::cluster::slots::{SessionNode, Slot, SlotCount};
-use crate::model::names::{DataInfoId, Incarnation, RegisterId};
-use crate::model::publisher::Publisher;
-use crate::support::tables::{Seed, SeededMap};
+use rollcall_cluster::digest::ClaimDigest;
+use rollcall_cluster::slots::{SessionNode, Slot, SlotCount};
+use rollcall_protocol::model::names::{DataInfoId, Incarnation, RegisterId};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::support::tables::{Seed, SeededMap};
 
 use super::claims::ListChange;
 use super::datum::Datum;
@@ -147,10 +147,11 @@ fn session_of(claim: &Publisher) -> SessionNode {
 mod tests {
     use std::sync::Arc;
 
+    use rollcall_cluster::exchange::Removal;
+    use rollcall_protocol::model::names::{NodeId, mix};
+    use rollcall_protocol::model::publisher::{Holder, Precedence};
+
     use super::*;
-    use crate::cluster::exchange::Removal;
-    use crate::model::names::{NodeId, mix};
-    use crate::model::publisher::{Holder, Precedence};
 
     fn claim(id: u8, session: u8, version: u8) -> Arc<Publisher> {
         let sample = Publisher::sample(&[["a:1", "a:2"][usize::from(version % 2)]]);

@@ -7,11 +7,11 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::Removal;
-use crate::cluster::replication::ReplicatedClaim;
-use crate::model::publisher::{Holder, Precedence, Publisher};
-use crate::protocol::instance_text::{has_unavailable, is_lease};
-use crate::protocol::nacos::Instance;
+use rollcall_cluster::exchange::Removal;
+use rollcall_cluster::replication::ReplicatedClaim;
+use rollcall_protocol::instance_text::{has_unavailable, is_lease};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::nacos::Instance;
 
 /// The effect of a change of claims on the list that subscribers see.
 #[derive(Debug)]

@@ -4,18 +4,17 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_cluster::slots::{Slot, SlotCount, SlotSet};
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::Visibility;
+use rollcall_protocol::nacos::instance::InstanceText;
+use rollcall_protocol::nacos::service_info::ListPlace;
 use slab::Slab;
-
-use crate::cluster::slots::{Slot, SlotCount, SlotSet};
-use crate::model::names::DataInfoId;
-use crate::protocol::instance_text::InstanceAddress;
-use crate::protocol::nacos::Visibility;
-use crate::protocol::nacos::instance::InstanceText;
-use crate::protocol::nacos::service_info::ListPlace;
-use crate::query::totals::RegistryTotals;
 
 use super::datum::Datum;
 use super::marks::DatumMarks;
+use crate::query::totals::RegistryTotals;
 
 /// The counters for one visibility.
 #[derive(Debug, Default)]

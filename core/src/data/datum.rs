@@ -7,18 +7,18 @@ mod interested;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use crate::cluster::exchange::{DatumChange, OwnerLimit, Removal, ToSession};
-use crate::cluster::replication::{ReplicatedClaim, ShortList};
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{DataInfoId, NodeCore, NodeId, RegisterId};
-use crate::model::publisher::{Holder, NotReplaced, Precedence, Publisher, Publishers};
-use crate::model::version::DatumVersion;
-use crate::protocol::list_size::{ListMeter, ListScale};
+use rollcall_cluster::exchange::{DatumChange, OwnerLimit, Removal, ToSession};
+use rollcall_cluster::replication::{ReplicatedClaim, ShortList};
+use rollcall_protocol::list_size::{ListMeter, ListScale};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, NodeCore, NodeId, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, NotReplaced, Precedence, Publisher, Publishers};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::Effect;
 use super::capacity::ShardCapacity;
 use super::claims::{Claim, Claims, ListChange};
+use crate::limits;
 use contested::ContestedIds;
 use interested::InterestedSessions;
 

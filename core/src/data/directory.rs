@@ -6,17 +6,16 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Bound;
 
+use rollcall_cluster::slots::{Slot, SlotCount};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::Visibility;
+use rollcall_protocol::nacos::instance::InstanceText;
 use slab::Slab;
-
-use crate::cluster::slots::{Slot, SlotCount};
-use crate::limits;
-use crate::model::names::DataInfoId;
-use crate::protocol::nacos::Visibility;
-use crate::protocol::nacos::instance::InstanceText;
-use crate::query::names::{ByName, NamePage, NameQuery, ServiceContent};
 
 use super::datum::Datum;
 use super::marks::DatumMarks;
+use crate::limits;
+use crate::query::names::{ByName, NamePage, NameQuery, ServiceContent};
 
 /// A namespace, or a group in it.
 type Scope = (String, Option<String>);
@@ -145,8 +144,9 @@ fn content_of(datum: &Datum) -> Option<ServiceContent> {
 
 #[cfg(test)]
 mod tests {
+    use rollcall_protocol::model::names::mix;
+
     use super::*;
-    use crate::model::names::mix;
 
     #[test]
     fn the_merged_pages_of_two_owners_have_every_selected_name_once() {

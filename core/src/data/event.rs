@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::ToData;
-use crate::cluster::peer_message::PeerMessage;
-use crate::cluster::resync::Resync;
-use crate::cluster::slots::{Slot, SlotTable};
-use crate::gateway::KeyChange;
-use crate::history::CauseHint;
-use crate::model::clients::ClientSelector;
-use crate::model::names::{DataInfoId, NodeCore, NodeId};
+use rollcall_cluster::exchange::ToData;
+use rollcall_cluster::history::CauseHint;
+use rollcall_cluster::peer_message::PeerMessage;
+use rollcall_cluster::resync::Resync;
+use rollcall_cluster::slots::{Slot, SlotTable};
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::disk::{DiskFailure, DiskQueue};
+use rollcall_protocol::model::names::{DataInfoId, NodeCore, NodeId};
 
-use super::journal::{DiskFailure, DiskQueue};
+use crate::gateway::KeyChange;
 
 /// An input of a data shard.
 #[derive(Debug)]

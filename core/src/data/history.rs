@@ -4,12 +4,12 @@ mod waiting;
 
 use std::sync::Arc;
 
-use crate::cluster::replication::ReplicationEntry;
-use crate::history::{Cause, CauseHint, CauseHints, HintKind, ListEvent, Recorder};
-use crate::machine::{Instant, Now};
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::Publisher;
-use crate::model::version::DatumVersion;
+use rollcall_cluster::history::{Cause, CauseHint, CauseHints, HintKind, ListEvent, Recorder};
+use rollcall_cluster::replication::ReplicationEntry;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::Data;
 use super::topology::{ChangePoint, Topology};

@@ -1,9 +1,9 @@
 //! Handles a session's interest in a service: it gets the current list, then a notice per change.
 
-use crate::cluster::exchange::{ToSession, Token};
-use crate::machine::{Instant, Now};
-use crate::model::names::{DataInfoId, NodeCore};
-use crate::model::version::DatumVersion;
+use rollcall_cluster::exchange::{ToSession, Token};
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{DataInfoId, NodeCore};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::outbox::PendingInterest;
 use super::topology::Topology;

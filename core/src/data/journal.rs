@@ -31,16 +31,16 @@ mod version_limit;
 
 use std::time::Duration;
 
-use crate::limits;
-use crate::machine::{Instant, Now, earliest};
-use crate::model::memory;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::Publisher;
-use crate::model::version::{DatumVersion, Reservation, VersionClock};
+use rollcall_protocol::machine::{Instant, Now, earliest};
+use rollcall_protocol::model::memory;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::version::{DatumVersion, Reservation, VersionClock};
 
 use super::Effect;
 use super::report::DataReport;
 use super::store::DatumStore;
+use crate::limits;
 use active_segment::ActiveSegment;
 use background::JournalTask;
 use disk_speed::DiskSpeed;

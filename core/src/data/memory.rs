@@ -3,20 +3,20 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::exchange::OwnerLimit;
-use crate::cluster::peer_message::PeerMessage;
-use crate::limits;
-use crate::machine::Instant;
-use crate::meta::membership::ClientMemory;
-use crate::model::memory::SessionMemory;
-use crate::model::names::{DataInfoId, NodeId, RegisterId};
-use crate::model::publisher::Publisher;
-use crate::protocol::instance_text::bytes_without_health;
+use rollcall_cluster::exchange::OwnerLimit;
+use rollcall_cluster::peer_message::PeerMessage;
+use rollcall_meta_core::membership::ClientMemory;
+use rollcall_protocol::instance_text::bytes_without_health;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::memory::SessionMemory;
+use rollcall_protocol::model::names::{DataInfoId, NodeId, RegisterId};
+use rollcall_protocol::model::publisher::Publisher;
 
 use super::Data;
 use super::replacement::frees_memory;
 use super::state::ShardState;
 use super::topology::Topology;
+use crate::limits;
 
 /// The publishers that have grown while a node was full, with their sizes before that.
 pub(super) type GrownPublishers = BTreeMap<(DataInfoId, RegisterId), usize>;

@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 
-use crate::cluster::slots::{Slot, SlotTable};
-use crate::model::names::{DataInfoId, NodeCore};
-use crate::model::version::DatumVersion;
+use rollcall_cluster::slots::{Slot, SlotTable};
+use rollcall_protocol::model::names::{DataInfoId, NodeCore};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::Effect;
 use super::store::DatumStore;

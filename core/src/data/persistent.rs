@@ -8,20 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use crate::cluster::exchange::{OwnerLimit, Removal};
-use crate::gateway::stored::{Author, InstanceChange, InstanceKey, RegisteredInstance};
-use crate::history::Cause;
-use crate::machine::Now;
-use crate::model::lifetime::Registered;
-use crate::model::names::{DataInfoId, Name, NodeCore, RegisterId};
-use crate::model::publisher::{Holder, Precedence, Publisher, Publishers};
-use crate::protocol::nacos::Instance;
+use rollcall_cluster::exchange::{OwnerLimit, Removal};
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::names::{DataInfoId, Name, NodeCore, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher, Publishers};
+use rollcall_protocol::nacos::Instance;
 
 use super::Data;
 use super::claims::ListChange;
 use super::datum::Datum;
 use super::topology::{Standalone, Topology};
 use super::writer::ShardWriter;
+use crate::gateway::stored::{Author, InstanceChange, InstanceKey, RegisteredInstance};
 
 /// The registered instances, whichever node owns their services.
 #[derive(Debug, Default)]

@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::resync::VisibleList;
-use crate::cluster::slots::{Slot, SlotCount};
-use crate::model::names::DataInfoId;
-use crate::model::version::DatumVersion;
-use crate::query::names::{ByName, NamePage, NameQuery, ServiceContent};
+use rollcall_cluster::resync::VisibleList;
+use rollcall_cluster::slots::{Slot, SlotCount};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::Data;
 use super::datum::Datum;
+use crate::query::names::{ByName, NamePage, NameQuery, ServiceContent};
 
 /// The lists of the slots that the shard had in full. They share their publishers with the datums.
 #[derive(Debug, Default)]

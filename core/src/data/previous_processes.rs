@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::model::names::{Name, OwnerTag, RegisterId};
-use crate::model::publisher::Publisher;
+use rollcall_protocol::model::names::{Name, OwnerTag, RegisterId};
+use rollcall_protocol::model::publisher::Publisher;
 
 /// The owner, the client's address and zone, and a fingerprint of the strings. If all match, the
 /// strings are compared.

@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
-use crate::cluster::slots::StoredAmount;
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::memory;
-use crate::model::names::{DataInfoId, Name, RegisterId};
-use crate::model::publisher::{Publisher, Publishers};
-use crate::protocol::instance_text::InstanceAddress;
-use crate::query::{
-    BusyRow, CoreCounts, DatumRow, ListedPublishers, PageBuilder, PageCursor, Query, QueryResult,
-    ResultPage, Selection, SharedPublisher, contains_ignoring_case,
-};
-use crate::stats::Stats;
+use rollcall_cluster::slots::StoredAmount;
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::memory;
+use rollcall_protocol::model::names::{DataInfoId, Name, RegisterId};
+use rollcall_protocol::model::publisher::{Publisher, Publishers};
 
 use super::Data;
 use super::datum::Datum;
 use super::state::ShardState;
 use super::store::DatumStore;
+use crate::limits;
+use crate::query::{
+    BusyRow, CoreCounts, DatumRow, ListedPublishers, PageBuilder, PageCursor, Query, QueryResult,
+    ResultPage, Selection, SharedPublisher, contains_ignoring_case,
+};
 
 impl Data {
     /// Prepares the index that a query is about to use.

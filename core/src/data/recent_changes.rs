@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::DataInfoId;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::datum::Datum;
 use super::store::DatumStore;
+use crate::limits;
 
 /// The latest changes, up to a limit. A new one overwrites the oldest.
 #[derive(Debug, Default)]
@@ -91,8 +91,9 @@ fn fingerprint_of(id: &DataInfoId) -> u32 {
 mod tests {
     use std::time::Duration;
 
+    use rollcall_protocol::support::tables::Seed;
+
     use super::*;
-    use crate::support::tables::Seed;
 
     fn id(name: &str) -> DataInfoId {
         DataInfoId::new(name, "", "")

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::OwnerLimit;
-use crate::limits;
-use crate::model::names::DataInfoId;
-use crate::model::publisher::Publisher;
-use crate::model::replacement::ReplacedRoom;
-use crate::protocol::list_size::ListScale;
+use rollcall_cluster::exchange::OwnerLimit;
+use rollcall_protocol::list_size::ListScale;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::replacement::ReplacedRoom;
 
 use super::capacity::ShardCapacity;
 use super::datum::Datum;
+use crate::limits;
 
 /// Whether the replaced instances free about as much memory as the publisher takes.
 pub(super) fn frees_memory(datum: &Datum, publisher: &Publisher) -> bool {

@@ -55,19 +55,19 @@ mod withheld;
 
 use std::time::Duration;
 
-use crate::cluster::deadlines::{GraceGroup, SlotDeadlines};
-use crate::cluster::slots::{Slot, SlotTable};
-use crate::expiry::Obstacles;
-use crate::limits;
-use crate::machine::{Instant, Now, earliest};
-use crate::meta::membership::AbsentNode;
-use crate::model::names::DataInfoId;
-use crate::model::publisher::{Holder, Publisher};
+use rollcall_cluster::deadlines::{GraceGroup, SlotDeadlines};
+use rollcall_cluster::slots::{Slot, SlotTable};
+use rollcall_meta_core::membership::AbsentNode;
+use rollcall_protocol::machine::{Instant, Now, earliest};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::{Holder, Publisher};
 
 use super::capacity::ShardCapacity;
 use super::datum::Datum;
 use super::journal::Journal;
 use super::store::DatumStore;
+use crate::expiry::Obstacles;
+use crate::limits;
 use comeback::{Comeback, ComebackPhase, Outage};
 use countdowns::Countdowns;
 use deregistration::DeregisteredClaims;

@@ -3,9 +3,10 @@
 //! The shard is frozen: it owns nothing and changes no list. A new version would make its copy look
 //! like the newest when the owner compares the journals.
 
+use rollcall_protocol::machine::Instant;
+
 use super::{Data, Event};
 use crate::limits;
-use crate::machine::Instant;
 
 impl Data {
     /// Keeps the replayed lists as they are until [`Self::join`].

@@ -1,14 +1,14 @@
 //! The state of a data shard, which `Data` lends to its handlers.
 
-use crate::machine::Instant;
-use crate::model::memory::{self, PublisherTotals};
-use crate::model::names::DataInfoId;
-use crate::model::publisher::Publisher;
-use crate::model::tombstones::Tombstones;
-use crate::model::version::{DatumVersion, VersionClock};
-use crate::stats::Stats;
-use crate::support::budget::RemovalAllowance;
-use crate::support::tables::Seed;
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::memory::{self, PublisherTotals};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::tombstones::Tombstones;
+use rollcall_protocol::model::version::{DatumVersion, VersionClock};
+use rollcall_protocol::support::budget::RemovalAllowance;
+use rollcall_protocol::support::tables::Seed;
 
 use super::capacity::ShardCapacity;
 use super::claim_sums::ClaimSums;

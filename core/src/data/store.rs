@@ -3,20 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rollcall_cluster::exchange::Removal;
+use rollcall_cluster::slots::{Slot, SlotCount};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Publisher};
+use rollcall_protocol::nacos::Visibility;
+use rollcall_protocol::support::tables::{Seed, SeededMap};
 use slab::Slab;
-
-use crate::cluster::exchange::Removal;
-use crate::cluster::slots::{Slot, SlotCount};
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::{Holder, Publisher};
-use crate::protocol::nacos::Visibility;
-use crate::query::totals::{RegistryTotals, TotalsQuery};
-use crate::support::tables::{Seed, SeededMap};
 
 use super::addresses::AddressIndexes;
 use super::counters::InstanceCounters;
 use super::datum::Datum;
 use super::directory::Directory;
+use crate::query::totals::{RegistryTotals, TotalsQuery};
 
 /// All datums of a shard.
 #[derive(Debug)]

@@ -4,17 +4,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_cluster::exchange::{DatumChange, Removal, ToData, ToSession, Token};
+use rollcall_protocol::machine::{Instant, Machine, Now};
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::names::{
+    ConnectId, CoreId, DataInfoId, NodeCore, NodeId, RegisterId,
+};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::sofa::Boxes;
+use rollcall_protocol::support::tables::Seed;
+
 use super::journal::Journal;
 use super::{Data, Effect, Event};
-use crate::cluster::exchange::{DatumChange, Removal, ToData, ToSession, Token};
 use crate::limits;
-use crate::machine::{Instant, Machine, Now};
-use crate::model::lifetime::Registered;
-use crate::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, NodeId, RegisterId};
-use crate::model::publisher::{Holder, Precedence, Publisher};
-use crate::model::version::DatumVersion;
-use crate::protocol::sofa::Boxes;
-use crate::support::tables::Seed;
 
 const SESSION: NodeCore = NodeCore { node: NodeId(1), core: CoreId(0) };
 const OTHER: NodeCore = NodeCore { node: NodeId(2), core: CoreId(0) };

@@ -1,10 +1,10 @@
 //! The points at which the write path of a cluster differs from that of a single node.
 
-use crate::cluster::exchange::ToSession;
-use crate::cluster::replication::StreamPoint;
-use crate::cluster::slots::Slot;
-use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
-use crate::model::publisher::Holder;
+use rollcall_cluster::exchange::ToSession;
+use rollcall_cluster::replication::StreamPoint;
+use rollcall_cluster::slots::Slot;
+use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
+use rollcall_protocol::model::publisher::Holder;
 
 use super::Effect;
 use super::datum::Datum;

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::{Denial, Removal, ToData, ToSession};
-use crate::history::{Cause, HintKind, ListEvent};
-use crate::machine::Now;
-use crate::model::names::{DataInfoId, NodeCore, RegisterId};
-use crate::model::publisher::{Precedence, Publisher};
-use crate::model::version::DatumVersion;
+use rollcall_cluster::exchange::{Denial, Removal, ToData, ToSession};
+use rollcall_cluster::history::{Cause, HintKind, ListEvent};
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::names::{DataInfoId, NodeCore, RegisterId};
+use rollcall_protocol::model::publisher::{Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::claims::ListChange;
 use super::interests::InterestHandler;

@@ -3,8 +3,9 @@
 //! That traffic never leaves the engine. Change tracing reads it, and tests alter or drop it to
 //! inject faults.
 
+use rollcall_protocol::machine::Now;
+
 use crate::data::{self, Data};
-use crate::machine::Now;
 use crate::session::{self, Session};
 
 /// Sees the events and effects inside an engine. Every method does nothing by default.

@@ -5,13 +5,14 @@
 
 use std::net::SocketAddr;
 
-use crate::cluster::peer_message::PeerMessage;
-use crate::data::journal::{self, DiskOperation};
-use crate::data::{DataReport, OwnerReport};
-use crate::meta::overrides::Ending;
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeId};
-use crate::session::core_message::BarrierResult;
-use crate::session::core_message::CoreMessage;
+use rollcall_cluster::peer_message::PeerMessage;
+use rollcall_cluster::slots::OwnerReport;
+use rollcall_meta_core::overrides::Ending;
+use rollcall_protocol::model::disk::DiskOperation;
+use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeId};
+
+use crate::data::{DataReport, journal};
+use crate::session::core_message::{BarrierResult, CoreMessage};
 use crate::session::response::{ClientResponse, ReplyTo};
 
 /// The effects that leave an engine. The driver drains all queues in every turn, which bounds them.

@@ -5,19 +5,20 @@
 
 use std::sync::Arc;
 
-use crate::cluster::slots::{SlotCount, SlotTable};
-use crate::gateway::probes::{ProbePolicy, ProbeResult};
+use rollcall_cluster::history::Cause;
+use rollcall_cluster::slots::{SlotCount, SlotTable};
+use rollcall_meta_core::cluster_settings::absent_nodes_id;
+use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::probe::ProbeResult;
+
+use super::{Engine, EngineOptions, Observer};
+use crate::gateway::probes::ProbePolicy;
 use crate::gateway::stored::{
     InstanceChange, InstanceKey, ListingCore, ListingEffect, ListingOptions, Probe, StoredListing,
 };
-use crate::history::Cause;
-use crate::machine::Instant;
-use crate::meta::cluster_settings::absent_nodes_id;
-use crate::meta::{MetaCommand, MetaState};
-use crate::model::names::DataInfoId;
 use crate::session::{self, Session};
-
-use super::{Engine, EngineOptions, Observer};
 
 /// An engine's state for persistent instances.
 #[derive(Debug, Default)]

@@ -3,14 +3,14 @@
 pub(crate) mod fixture;
 mod traffic;
 
-use crate::model::lifetime::Lifetime;
-use crate::model::names::{CoreId, DEFAULT_ZONE, Name, RegisterId, Scope};
-use crate::protocol::bolt;
+use rollcall_protocol::bolt;
+use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::names::{CoreId, DEFAULT_ZONE, Name, RegisterId, Scope};
+
+use super::*;
 use crate::session::Event;
 use crate::session::request::{ClientRequest, RegistrationInfo};
 use crate::session::response::ReplyTo;
-
-use super::*;
 use fixture::{TestEngine, TestSetup};
 
 const CONNECTION: ConnectId = ConnectId { core: CoreId(0), slot: 0, generation: 1 };

@@ -3,12 +3,11 @@
 //!
 //! An answer depends on the SDK only where no single answer suits all of them.
 
-use crate::protocol::nacos::config_store::response::ConfigResponseKind;
-use crate::protocol::nacos::failure::{CallType, Failure, FailureForm};
-use crate::protocol::nacos::request::NacosRequestError;
-use crate::protocol::nacos::sdk::{Sdk, SdkVersion};
-
-use super::RefusalKind;
+use rollcall_protocol::nacos::config_store::response::ConfigResponseKind;
+use rollcall_protocol::nacos::failure::{CallType, Failure, FailureForm};
+use rollcall_protocol::nacos::request::NacosRequestError;
+use rollcall_protocol::nacos::sdk::{Sdk, SdkVersion};
+use rollcall_protocol::refusal::RefusalKind;
 
 const UNREGISTERED: u16 = 301;
 const INVALID: u16 = 400;

@@ -8,16 +8,16 @@ mod search;
 
 use std::sync::Arc;
 
-use crate::limits;
-use crate::meta::config_store::{
+use rollcall_meta_core::config_store::{
     ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigPart,
     ConfigStore, GrayChange, GrayClient, GrayRule, KeptAttributes, declared_address_list,
 };
-use crate::meta::namespaces;
-use crate::model::names::Name;
-use crate::protocol::nacos::config_store::{ConfigName, ConfigPublish, response};
+use rollcall_meta_core::namespaces;
+use rollcall_protocol::model::names::Name;
+use rollcall_protocol::nacos::config_store::{ConfigName, ConfigPublish, response};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
-use super::{Refusal, RefusalKind};
+use crate::limits;
 
 pub use import::{ImportPlan, ImportPolicy};
 pub use listen::{ListenKey, ListenRequest};

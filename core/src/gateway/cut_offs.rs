@@ -5,10 +5,9 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
+use rollcall_meta_core::auth::{ANONYMOUS, KeyEdits, Permission};
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, Name};
 use serde::{Deserialize, Serialize};
-
-use crate::auth::{ANONYMOUS, KeyEdits, Permission};
-use crate::model::names::{ConnectId, DataInfoId, Name};
 
 use super::{Grant, Guard, KeyChange, Principal};
 
@@ -133,8 +132,9 @@ pub fn key_names<'a>(
 
 #[cfg(test)]
 mod tests {
+    use rollcall_meta_core::auth::AccessKey;
+
     use super::*;
-    use crate::auth::AccessKey;
     use crate::gateway::tests::{caller, guard, key, service};
 
     /// What the holder of the key `a`, which publishes `shop`, loses through one edit.

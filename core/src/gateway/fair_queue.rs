@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 
+use rollcall_protocol::support::address_key::AddressKey;
+
 use crate::limits;
-use crate::support::address_key::AddressKey;
 
 /// Waiting requests, in order for each address.
 #[derive(Debug)]

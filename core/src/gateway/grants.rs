@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use crate::auth::Permission;
-use crate::limits;
-use crate::model::memory;
-use crate::model::names::{DataInfoId, OwnerTag, RegisterId, Uuid};
-use crate::protocol::nacos::InstanceFilter;
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::model::memory;
+use rollcall_protocol::model::names::{DataInfoId, OwnerTag, RegisterId, Uuid};
+use rollcall_protocol::nacos::InstanceFilter;
 
 use super::guard::{Grant, Guard};
 use super::identity::{Caller, Principal};
 use super::list_times::ListTimes;
+use crate::limits;
 
 /// The encoding in which a subscriber receives lists.
 #[derive(Clone, Debug, PartialEq, Eq)]

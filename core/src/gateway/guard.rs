@@ -3,18 +3,18 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use crate::auth::{ANONYMOUS, AccessKeys, AdminRole, Pattern, Permission};
-use crate::limits;
-use crate::meta::MetaState;
-use crate::meta::config_store::{ConfigKey, DEFAULT_NAMESPACE};
-use crate::model::names::{
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKeys, AdminRole, Pattern, Permission};
+use rollcall_meta_core::config_store::{ConfigKey, DEFAULT_NAMESPACE};
+use rollcall_protocol::model::names::{
     DEFAULT_INSTANCE_ID, DataInfoId, OwnerTag, RegisterId, RegistrationOwner,
 };
-use crate::protocol::sofa::Credentials;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::sofa::Credentials;
 
 use super::identity::{Caller, Principal};
 use super::throttle::{Attempt, GuessTarget};
-use super::{Refusal, RefusalKind};
+use crate::limits;
 
 /// The groups under which nodes store their own records among the configuration values.
 const INTERNAL_GROUPS: [&str; 10] = [

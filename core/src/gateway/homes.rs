@@ -6,9 +6,8 @@
 
 use std::sync::Arc;
 
+use rollcall_protocol::model::names::{CoreId, DataInfoId, Incarnation, NodeCore, NodeId, mix};
 use serde::{Deserialize, Serialize};
-
-use crate::model::names::{CoreId, DataInfoId, Incarnation, NodeCore, NodeId, mix};
 
 /// What a client keeps alive. All leases of one subject have the same home.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

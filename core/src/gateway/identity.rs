@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{OwnerTag, RegistrationOwner};
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{OwnerTag, RegistrationOwner};
 
 /// An authenticated access key or certificate.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -40,14 +40,14 @@ mod table;
 
 use std::time::Duration;
 
-use crate::limits;
-use crate::machine::{Instant, Machine, Now};
-use crate::model::names::DataInfoId;
-use crate::model::traffic::ClientTraffic;
-use crate::support::budget::RemovalAllowance;
+use rollcall_protocol::machine::{Instant, Machine, Now};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::traffic::ClientTraffic;
+use rollcall_protocol::support::budget::RemovalAllowance;
 
 use super::Caller;
 use super::homes::Homes;
+use crate::limits;
 use calls::Calls;
 use deregistrations::Deregistrations;
 use peers::LeasePeers;

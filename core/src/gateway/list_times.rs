@@ -5,7 +5,7 @@
 //! further change a higher time than the list before. Once a change has a higher time of its own, the
 //! subscriber gets the shared bytes as they are.
 
-use crate::machine::Now;
+use rollcall_protocol::machine::Now;
 
 /// What one subscriber was sent, in Unix milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
@@ -80,8 +80,9 @@ impl ListClock {
 
 #[cfg(test)]
 mod tests {
+    use rollcall_protocol::machine::Instant;
+
     use super::*;
-    use crate::machine::Instant;
 
     #[test]
     fn lists_keep_their_order_until_their_own_times_have_caught_up() {

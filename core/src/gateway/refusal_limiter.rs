@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::support::address_key::AddressKey;
+
 use crate::limits;
-use crate::machine::Instant;
-use crate::support::address_key::AddressKey;
 
 /// The refusals that a node logged recently.
 #[derive(Debug, Default)]

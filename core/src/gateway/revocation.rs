@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::auth::Permission;
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
 
 use super::guard::Guard;
 use super::identity::Principal;

@@ -14,13 +14,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use rollcall_meta_core::auth::PasswordClaim;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::RegistrationOwner;
+use rollcall_protocol::support::address_key::AddressKey;
 use sha2::{Digest, Sha256};
 
-use crate::auth::PasswordClaim;
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::RegistrationOwner;
-use crate::support::address_key::AddressKey;
 
 /// The secret that a credential claims to know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -14,12 +14,13 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::timers::HeartbeatTimer;
+use rollcall_protocol::nacos::{Instance, placeholder};
+
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::DataInfoId;
-use crate::protocol::instance_text::InstanceAddress;
-use crate::protocol::nacos::timers::HeartbeatTimer;
-use crate::protocol::nacos::{Instance, placeholder};
 
 /// A placeholder ends by a short lease, because a deregistration would also end the override of its address.
 const LAST_TTL: Duration = Duration::from_secs(1);

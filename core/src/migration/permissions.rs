@@ -4,11 +4,10 @@
 
 use std::collections::BTreeSet;
 
+use rollcall_meta_core::auth::Pattern;
+use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
+use rollcall_protocol::model::names::DEFAULT_INSTANCE_ID;
 use serde::Serialize;
-
-use crate::auth::Pattern;
-use crate::meta::config_store::DEFAULT_NAMESPACE;
-use crate::model::names::DEFAULT_INSTANCE_ID;
 
 /// The patterns of one key, under their names in the admin API.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]

@@ -15,15 +15,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bincode::Options;
+use rollcall_protocol::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 
+use super::TYPED_PROTOCOL;
 use crate::gateway::leases::{
     CallId, LeaseContent, LeaseKey, LeaseMessage, LeaseOffer, LeaseReply, LeaseRequest, LeaseTerms,
     LeaseWrite, OfferOutcome,
 };
-use crate::gateway::{Caller, Principal, Protocol, Refusal};
-
-use super::TYPED_PROTOCOL;
+use crate::gateway::{Caller, Principal, Protocol};
 
 const BACKDATING_MS: u64 = 600_000;
 const OUTDATED_TRANSIT_MIN: Duration = Duration::from_millis(BACKDATING_MS / 2);

@@ -9,12 +9,12 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::{
+use rollcall_cluster::exchange::{
     Batch, BatchVerdict, ClaimEvent, ClaimReport, Denial, ToData, ToSession, Token,
 };
-use crate::cluster::peer_message::{PeerMessage, PeerPayload};
-use crate::cluster::resync;
-use crate::model::publisher::Precedence;
+use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::resync;
+use rollcall_protocol::model::publisher::Precedence;
 
 /// Marks a `Put` of a batch that omits its unchanged instances, and so may not use their room.
 const PARTIAL: u64 = 1 << 30;

@@ -2,10 +2,9 @@
 
 use std::cmp::Ordering;
 
+use rollcall_cluster::slots::SlotSet;
+use rollcall_protocol::model::names::DataInfoId;
 use serde::{Deserialize, Serialize};
-
-use crate::cluster::slots::SlotSet;
-use crate::model::names::DataInfoId;
 
 /// A service, ordered by namespace, group and name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,12 +2,11 @@
 //!
 //! The session indexes subscriptions by these keys, and queries use them to count subscribers.
 
+use rollcall_protocol::model::memory;
+use rollcall_protocol::model::names::{DataInfoId, Name, Scope};
+use rollcall_protocol::nacos::InstanceFilter;
+use rollcall_protocol::sofa::packed::Compression;
 use serde::{Deserialize, Serialize};
-
-use crate::model::memory;
-use crate::model::names::{DataInfoId, Name, Scope};
-use crate::protocol::nacos::InstanceFilter;
-use crate::protocol::sofa::packed::Compression;
 
 /// Identifies a topic: one projection of one service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

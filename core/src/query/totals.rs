@@ -1,11 +1,10 @@
 //! Queries for the numbers of services and instances, whose cost follows the changes and not the registry.
 
+use rollcall_cluster::slots::SlotSet;
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::nacos::Visibility;
 use serde::{Deserialize, Serialize};
-
-use crate::cluster::slots::SlotSet;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::protocol::instance_text::InstanceAddress;
-use crate::protocol::nacos::Visibility;
 
 /// Selects what to count.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

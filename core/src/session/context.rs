@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
-use crate::meta::{MetaState, RegistrationSide};
-use crate::model::names::{ConnectId, CoreId};
-use crate::model::publisher::Holder;
-use crate::stats::Stats;
+use rollcall_cluster::stats::Stats;
+use rollcall_meta_core::{MetaState, RegistrationSide};
+use rollcall_protocol::model::names::{ConnectId, CoreId};
+use rollcall_protocol::model::publisher::Holder;
 
 use super::core_message::CoreMessage;
 use super::event::Effect;

@@ -7,18 +7,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use crate::gateway::Revocation;
-use crate::history::{Cause, CauseHint};
-use crate::machine::Instant;
-use crate::model::clients::ClientSelector;
-use crate::model::closing::{CloseReason, SocketEndedBy};
-use crate::model::names::{ConnectId, DataInfoId, Name, RegisterId};
-use crate::model::publisher::{Precedence, Publisher};
-use crate::model::version::DatumVersion;
+use rollcall_cluster::history::{Cause, CauseHint};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, Name, RegisterId};
+use rollcall_protocol::model::publisher::{Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::refusal::RefusalReason;
 use super::response::ReplyTo;
+use crate::gateway::Revocation;
 
 pub use crate::query::topic::Projection;
 

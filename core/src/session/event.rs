@@ -3,23 +3,23 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::cluster::exchange::{ToData, ToSession};
-use crate::cluster::peer_message::PeerMessage;
-use crate::cluster::resync::Resync;
-use crate::cluster::slots::{Slot, SlotTable};
-use crate::gateway::{KeyChange, Revocation};
-use crate::history::CauseHint;
-use crate::meta::overrides::Ending;
-use crate::meta::{MetaCommand, MetaState};
-use crate::model::boxes::Boxes;
-use crate::model::clients::ClientSelector;
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId};
-use crate::model::version::DatumVersion;
-use crate::query::AdminCommand;
+use rollcall_cluster::exchange::{ToData, ToSession};
+use rollcall_cluster::history::CauseHint;
+use rollcall_cluster::peer_message::PeerMessage;
+use rollcall_cluster::resync::Resync;
+use rollcall_cluster::slots::{Slot, SlotTable};
+use rollcall_meta_core::overrides::Ending;
+use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::core_message::{Barrier, BarrierResult, ClosedBy, CoreMessage, RequestOrigin};
 use super::request::ClientRequest;
 use super::response::{ClientResponse, ReplyTo};
+use crate::gateway::{KeyChange, Revocation};
+use crate::query::AdminCommand;
 
 /// An input of the session.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! The identity of a session core, and the mapping of services to the cores of its node.
 
-use crate::cluster::slots::{Slot, SlotCount};
-use crate::model::names::{CoreId, DataInfoId, NodeCore};
+use rollcall_cluster::slots::{Slot, SlotCount};
+use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeCore};
 
 /// Identifies a session core within its node and the cluster.
 #[derive(Clone, Debug)]

@@ -7,21 +7,21 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::gateway::Revocation;
-use crate::machine::Now;
-use crate::meta::address_lists::AddressList;
-use crate::meta::centers::Center;
-use crate::meta::{self, Blacklist, MetaCommand, MetaState};
-use crate::model::clients::ClientSelector;
-use crate::model::names::{CoreId, DataInfoId};
-use crate::model::version::{DatumVersion, VersionClock};
-use crate::query::AdminCommand;
-use crate::query::topic::{Projection, TopicKey};
+use rollcall_meta_core::address_lists::AddressList;
+use rollcall_meta_core::centers::Center;
+use rollcall_meta_core::{self as meta, Blacklist, MetaCommand, MetaState};
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::{CoreId, DataInfoId};
+use rollcall_protocol::model::version::{DatumVersion, VersionClock};
 
 use super::Session;
 use super::core_message::{CoreMessage, RequestOrigin, ToHome};
 use super::event::Effect;
 use super::response::ClientResponse;
+use crate::gateway::Revocation;
+use crate::query::AdminCommand;
+use crate::query::topic::{Projection, TopicKey};
 
 impl Session {
     /// Sets the operator settings known at startup. Must be called before any client connects.

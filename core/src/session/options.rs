@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::limits;
-use crate::model::names::{DEFAULT_DATA_CENTER, Name};
-use crate::protocol::nacos::Visibility;
-use crate::support::budget::MemoryBudget;
+use rollcall_protocol::model::names::{DEFAULT_DATA_CENTER, Name};
+use rollcall_protocol::nacos::Visibility;
+use rollcall_protocol::support::budget::MemoryBudget;
 
 use super::write_epoch::WriteEpoch;
+use crate::limits;
 
 /// The settings of the session role.
 #[derive(Clone, Debug)]

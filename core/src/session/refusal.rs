@@ -1,13 +1,13 @@
 //! Refused registrations: the reason, whether a retry can succeed, and the details for the log.
 
-use crate::cluster::exchange::OwnerLimit;
-use crate::gateway::{Refusal, RefusalKind};
-use crate::limits;
-use crate::model::publisher::Precedence;
-use crate::protocol::sofa::glance::excerpt;
-use crate::stats::Stats;
+use rollcall_cluster::exchange::OwnerLimit;
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::model::publisher::Precedence;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::sofa::glance::excerpt;
 
 use super::response::RegistrationKind;
+use crate::limits;
 
 /// A refused registration.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,19 +1,18 @@
 //! Validated client requests. Wire messages are converted here, and the session sees only domain
 //! types.
 
-use crate::history::Cause;
-use crate::model::lifetime::Lifetime;
-use crate::model::names::{
+use rollcall_cluster::history::Cause;
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::bolt::{CODEC_HESSIAN, Frame};
+use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::names::{
     DataInfoId, Interner, Name, RegisterId, RegistrationOwner, Scope, is_blank, or_default,
 };
-use crate::protocol::bolt::{CODEC_HESSIAN, Frame};
-use crate::protocol::nacos::InstanceFilter;
-use crate::protocol::sofa::packed::Compression;
-use crate::protocol::sofa::{
+use rollcall_protocol::nacos::InstanceFilter;
+use rollcall_protocol::sofa::packed::Compression;
+use rollcall_protocol::sofa::{
     self, BaseRegister, Boxes, EventType, MessageError, RegistrationFields, publisher_register,
 };
-
-use crate::auth::Permission;
 
 use super::refusal::{RefusalReason, RefusedRegistration};
 use super::response::RegistrationKind;

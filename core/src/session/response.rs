@@ -3,12 +3,12 @@
 
 use std::borrow::Cow;
 
-use crate::model::names::{Name, RegisterId};
-use crate::protocol::bolt::{self, Head, Protocol, Status};
-use crate::protocol::sofa::{
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::bolt::{self, Head, Protocol, Status};
+use rollcall_protocol::model::names::{Name, RegisterId};
+use rollcall_protocol::sofa::{
     PushResult, RegisterResponse, register_response, result, sync_config_response,
 };
-use crate::stats::Stats;
 
 use super::core_message::GatewayOutcome;
 use super::refusal::RefusedRegistration;

@@ -1,17 +1,17 @@
 //! Sends a gRPC call that involves several instances as one request, which is accepted or refused whole.
 
-use crate::auth::Permission;
-use crate::gateway::HeldRegistration;
-use crate::history::Cause;
-use crate::model::boxes::Boxes;
-use crate::model::names::RegisterId;
-use crate::session::RefusalReason;
-use crate::session::request::{BatchInstance, BatchRequest, ClientRequest, RegistrationInfo};
+use rollcall_cluster::history::Cause;
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::names::RegisterId;
 
 use super::replacement::Replacement;
 use super::requests::{Outcome, Pending, check_names, closed, guarded};
 use super::writes::{InstanceTexts, cause_of_removal};
 use super::{GatewayHost, GatewayTable};
+use crate::gateway::HeldRegistration;
+use crate::session::RefusalReason;
+use crate::session::request::{BatchInstance, BatchRequest, ClientRequest, RegistrationInfo};
 
 /// A batch that the session has yet to answer.
 pub(super) struct SentBatch {

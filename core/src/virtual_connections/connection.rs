@@ -3,20 +3,19 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::closing::SocketEndedBy;
+use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId};
+use rollcall_protocol::model::traffic::ClientTraffic;
+use rollcall_protocol::nacos::sdk::Sdk;
 use slab::Slab;
-
-use crate::gateway::leases::LeaseClient;
-use crate::gateway::{GrantTable, Protocol};
-use crate::machine::{Instant, Now};
-use crate::model::closing::SocketEndedBy;
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId};
-use crate::model::traffic::ClientTraffic;
-use crate::protocol::nacos::sdk::Sdk;
-use crate::session::Event;
 
 use super::polls::PolledSubscriptions;
 use super::repeats::PushRepeats;
 use super::revocation::Reregistration;
+use crate::gateway::leases::LeaseClient;
+use crate::gateway::{GrantTable, Protocol};
+use crate::session::Event;
 
 /// A subscription of a connection. Its id is unique only within its service.
 pub(super) type SubscriptionId = (DataInfoId, RegisterId);

@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use rollcall_protocol::model::closing::SocketEndedBy;
+use rollcall_protocol::model::names::{ConnectId, CoreId, NodeId, RegisterId};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::refusal::Refusal;
 
-use crate::gateway::Refusal;
 use crate::gateway::leases::LeaseReply;
-use crate::model::closing::SocketEndedBy;
-use crate::model::names::{ConnectId, CoreId, NodeId, RegisterId};
-use crate::model::version::DatumVersion;
 
 /// The response to a call.
 pub type CallResult = Result<Reply, Refusal>;

@@ -3,27 +3,27 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_cluster::history::Cause;
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::machine::{Instant, Machine, Now};
+use rollcall_protocol::model::closing::SocketEndedBy;
+use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::names::{ConnectId, NodeCore};
+use rollcall_protocol::refusal::Refusal;
+use rollcall_protocol::support::budget::RemovalAllowance;
 use slab::Slab;
 
-use crate::auth::Permission;
+use super::requests::{Outcome, Pending, Submitted, closed};
+use super::{ClientKind, GatewayHost, GatewayTable, LeaseRoute, Reply};
 use crate::gateway::homes::Homes;
 use crate::gateway::leases::{
     LeaseClient, LeaseEffect, LeaseEvent, LeaseKey, LeaseMessage, LeaseReply, LeaseRequest, Leases,
     PublishError,
 };
-use crate::gateway::{Caller, Grant, HeldRegistration, Refusal, check_name};
-use crate::history::Cause;
+use crate::gateway::{Caller, Grant, HeldRegistration, check_name};
 use crate::limits;
-use crate::machine::{Instant, Machine, Now};
-use crate::model::closing::SocketEndedBy;
-use crate::model::lifetime::Lifetime;
-use crate::model::names::{ConnectId, NodeCore};
 use crate::session::RefusalReason;
 use crate::session::request::{ClientRequest, RegistrationInfo};
-use crate::support::budget::RemovalAllowance;
-
-use super::requests::{Outcome, Pending, Submitted, closed};
-use super::{ClientKind, GatewayHost, GatewayTable, LeaseRoute, Reply};
 
 /// Most events have no more effects than this.
 const USUAL_EFFECTS: usize = 4;

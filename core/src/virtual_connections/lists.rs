@@ -7,26 +7,26 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_protocol::model::traffic::ClientTraffic;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::{InstanceFilter, ref_time};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::tables::{Seed, SeededMap};
 use smallvec::SmallVec;
-
-use crate::gateway::list_times::ListTimes;
-use crate::gateway::{Grant, ListFormat, Refusal, RefusalKind, answers};
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::model::traffic::ClientTraffic;
-use crate::model::version::DatumVersion;
-use crate::protocol::nacos::{InstanceFilter, ref_time};
-use crate::session::Event;
-use crate::session::core_message::{
-    Barrier, BarrierKind, Fallback, ListRead, Projection, ReadKind,
-};
-use crate::support::tables::{Seed, SeededMap};
 
 use super::connection::{Connections, SubscriptionId};
 use super::liveness::not_ready;
 use super::requests::Outcome;
 use super::{ClientKind, GatewayHost, GatewayTable, Reply};
+use crate::gateway::list_times::ListTimes;
+use crate::gateway::{Grant, ListFormat, answers};
+use crate::limits;
+use crate::session::Event;
+use crate::session::core_message::{
+    Barrier, BarrierKind, Fallback, ListRead, Projection, ReadKind,
+};
 
 /// Which lists of its subscription a call wants pushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

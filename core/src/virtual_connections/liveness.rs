@@ -7,14 +7,14 @@
 
 use std::time::Duration;
 
-use crate::gateway::leases::LeaseEvent;
-use crate::gateway::{Refusal, RefusalKind};
-use crate::limits;
-use crate::machine::{Instant, Now};
-use crate::model::closing::{CloseReason, SocketEndedBy};
-use crate::model::names::ConnectId;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::{ClientKind, GatewayEffect, GatewayHost, GatewayTable};
+use crate::gateway::leases::LeaseEvent;
+use crate::limits;
 
 /// What has happened to this core and its node.
 #[derive(Debug, Default)]

@@ -1,10 +1,10 @@
 //! Answers the calls of clients whose pushes are stopped, with the lists from the time of the stop.
 
-use crate::model::names::ConnectId;
-use crate::session::core_message::PinnedList;
+use rollcall_protocol::model::names::ConnectId;
 
 use super::lists::{ListCallKind, OfferedList};
 use super::{ClientKind, GatewayEffect, GatewayHost, GatewayTable, ListUpdate};
+use crate::session::core_message::PinnedList;
 
 impl<H: GatewayHost> GatewayTable<H> {
     /// Looks up the pinned list for a call whose first push may be withheld.

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use crate::gateway::{Grant, ListFormat};
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::closing::SocketEndedBy;
-use crate::model::names::{ConnectId, DataInfoId, OwnerTag, RegisterId};
-use crate::model::traffic::ClientTraffic;
-use crate::model::version::DatumVersion;
-use crate::protocol::nacos::InstanceFilter;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::closing::SocketEndedBy;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, OwnerTag, RegisterId};
+use rollcall_protocol::model::traffic::ClientTraffic;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::InstanceFilter;
 
 use super::lists::ListCallKind;
 use super::liveness::not_ready;
 use super::requests::closed;
 use super::{ClientKind, GatewayHost, GatewayTable};
+use crate::gateway::{Grant, ListFormat};
+use crate::limits;
 
 /// One key's polls keep no other key's alive.
 pub(super) type PolledSubscriptions =

@@ -1,18 +1,17 @@
 //! Takes the session's pushes to the calls and clients that wait for them, and reports their delivery.
 
+use rollcall_meta_core::time_scale;
+use rollcall_protocol::json;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_protocol::nacos::{InstanceFilter, service_info};
 use smallvec::SmallVec;
-
-use crate::gateway::ListFormat;
-use crate::meta::time_scale;
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::protocol::json;
-use crate::protocol::nacos::{InstanceFilter, service_info};
-use crate::query::topic::Projection;
-use crate::session::pushes::PushContent;
-use crate::session::{Event, Session};
 
 use super::lists::OfferedList;
 use super::{GatewayEffect, GatewayHost, GatewayTable, ListUpdate};
+use crate::gateway::ListFormat;
+use crate::query::topic::Projection;
+use crate::session::pushes::PushContent;
+use crate::session::{Event, Session};
 
 impl<H: GatewayHost> GatewayTable<H> {
     pub(super) fn on_push(&mut self, id: ConnectId, number: u32, session: &mut Session) {

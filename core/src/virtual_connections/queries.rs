@@ -2,18 +2,17 @@
 //! subscribes until a list arrives.
 
 use bytes::Bytes;
-
-use crate::auth::Permission;
-use crate::gateway::{Grant, ListFormat, answers, check_name};
-use crate::limits;
-use crate::model::names::{ConnectId, DataInfoId, Name, RegisterId};
-use crate::model::traffic::ClientTraffic;
-use crate::protocol::nacos::InstanceFilter;
-use crate::session::core_message::{Barrier, BarrierKind, ListLookup, Projection};
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, Name, RegisterId};
+use rollcall_protocol::model::traffic::ClientTraffic;
+use rollcall_protocol::nacos::InstanceFilter;
 
 use super::lists::ListCallKind;
 use super::requests::closed;
 use super::{GatewayHost, GatewayTable};
+use crate::gateway::{Grant, ListFormat, answers, check_name};
+use crate::limits;
+use crate::session::core_message::{Barrier, BarrierKind, ListLookup, Projection};
 
 /// A query that waits for the home core.
 pub(super) struct PendingLookup<C> {

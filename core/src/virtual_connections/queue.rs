@@ -1,11 +1,11 @@
 //! Passes the queued events of the connections to the engine.
 
-use crate::engine::{Engine, Observer};
-use crate::model::names::ConnectId;
-use crate::session::Event;
+use rollcall_protocol::model::names::ConnectId;
 
 use super::connection::QueuedEvent;
 use super::{ConnectionChange, GatewayEffect, GatewayHost, GatewayTable};
+use crate::engine::{Engine, Observer};
+use crate::session::Event;
 
 /// The most events of one connection that are handled before other connections get their turn.
 const EVENTS_PER_TURN: usize = 256;

@@ -4,17 +4,16 @@
 //! client's list, and a replica's copy or the last known list may be older than the client's.
 
 use bytes::Bytes;
-
-use crate::gateway::answers;
-use crate::gateway::list_times::ListTimes;
-use crate::machine::Now;
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::model::version::DatumVersion;
-use crate::protocol::nacos::InstanceFilter;
-use crate::protocol::nacos::ref_time::{self, TimeScale};
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::InstanceFilter;
+use rollcall_protocol::nacos::ref_time::{self, TimeScale};
 
 use super::lists::OfferedList;
 use super::{GatewayHost, GatewayTable, Reply};
+use crate::gateway::answers;
+use crate::gateway::list_times::ListTimes;
 
 impl<H: GatewayHost> GatewayTable<H> {
     /// Sets what this node's wall clock lacks to agree with the other nodes.

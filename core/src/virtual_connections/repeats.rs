@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::version::DatumVersion;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::connection::SubscriptionId;
+use crate::limits;
 
 /// The recent responses of one connection. Its subscriptions bound them.
 #[derive(Debug, Default)]
@@ -96,8 +96,9 @@ impl PushRepeats {
 mod tests {
     use std::time::Duration;
 
+    use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+
     use super::*;
-    use crate::model::names::{DataInfoId, RegisterId};
 
     fn id(service: &str) -> SubscriptionId {
         (DataInfoId::new(service, "", ""), RegisterId::new("client"))

@@ -6,20 +6,20 @@
 //! instances are withdrawn only when all new ones are stored.
 //!
 //! An instance may use the room of all that its call has not published yet (see
-//! [`crate::model::replacement`]). So a call that grows as a whole first repeats the instances that
+//! [`rollcall_protocol::model::replacement`]). So a call that grows as a whole first repeats the instances that
 //! it keeps, which leaves it only the room of those that it drops.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::gateway::{Grant, GrantTable};
-use crate::history::Cause;
-use crate::limits;
-use crate::model::names::RegisterId;
-use crate::model::publisher::OVERHEAD_BYTES;
-use crate::protocol::list_size::ListScale;
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::list_size::ListScale;
+use rollcall_protocol::model::names::RegisterId;
+use rollcall_protocol::model::publisher::OVERHEAD_BYTES;
 
 use super::writes::InstanceTexts;
 use super::{GatewayHost, GatewayTable};
+use crate::gateway::{Grant, GrantTable};
+use crate::limits;
 
 /// Instances that are published together, with their texts.
 type Step = Vec<(RegisterId, String)>;

@@ -1,23 +1,22 @@
 //! Sends registrations and their removals to the session, and routes each result to what waits for it.
 
-use crate::auth::Permission;
-use crate::gateway::leases::{LeaseEffect, LeaseReply};
-use crate::gateway::{
-    Grant, GrantTable, HeldRegistration, ListFormat, Refusal, RefusalKind, check_name,
-};
-use crate::history::{Cause, CauseHint};
-use crate::limits::{self, ClientTimes};
-use crate::model::boxes::Boxes;
-use crate::model::lifetime::Lifetime;
-use crate::model::names::{ClientClass, ConnectId, DataInfoId, Name, RegisterId};
-use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, GatewayOutcome};
-use crate::session::request::{ClientRequest, RegistrationInfo};
-use crate::session::response::{ClientResponse, ReplyTo};
-use crate::session::{Event, RefusalReason};
+use rollcall_cluster::history::{Cause, CauseHint};
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::names::{ClientClass, ConnectId, DataInfoId, Name, RegisterId};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::batches::SentBatch;
 use super::writes::Publication;
 use super::{GatewayHost, GatewayTable, Reply};
+use crate::gateway::leases::{LeaseEffect, LeaseReply};
+use crate::gateway::{Grant, GrantTable, HeldRegistration, ListFormat, check_name};
+use crate::limits::{self, ClientTimes};
+use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, GatewayOutcome};
+use crate::session::request::{ClientRequest, RegistrationInfo};
+use crate::session::response::{ClientResponse, ReplyTo};
+use crate::session::{Event, RefusalReason};
 
 /// The session's answer to a request.
 pub(super) type Outcome = Result<(), RefusalReason>;

@@ -6,15 +6,15 @@
 
 use std::sync::Arc;
 
-use crate::auth::Permission;
-use crate::gateway::{Caller, Grant, Guard, Principal};
-use crate::history::Cause;
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::closing::{CloseReason, SocketEndedBy};
-use crate::model::names::{ConnectId, DataInfoId};
+use rollcall_cluster::history::Cause;
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
+use rollcall_protocol::model::names::{ConnectId, DataInfoId};
 
 use super::{ClientKind, GatewayHost, GatewayTable};
+use crate::gateway::{Caller, Grant, Guard, Principal};
+use crate::limits;
 
 /// The reasons to make a client register again.
 #[derive(Debug, Default)]

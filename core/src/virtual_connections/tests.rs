@@ -10,15 +10,16 @@ mod updates;
 
 use std::time::Duration;
 
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeId};
+use rollcall_protocol::model::publisher::Precedence;
+use rollcall_protocol::nacos::{Instance, InstanceFilter, ref_time, service_info};
+
 use super::*;
-use crate::auth::Permission;
 use crate::engine::tests::fixture::{TestEngine, TestSetup, run_engine};
 use crate::gateway::homes::{HomeCandidate, Homes};
 use crate::gateway::leases::{LeaseEvent, LeaseReply, LeaseRequest};
 use crate::gateway::{Caller, Grant, Protocol};
-use crate::model::names::{DataInfoId, Incarnation, NodeId};
-use crate::model::publisher::Precedence;
-use crate::protocol::nacos::{Instance, InstanceFilter, ref_time, service_info};
 use crate::session::RefusalReason;
 use crate::session::core_message::BarrierResult;
 
@@ -79,7 +80,7 @@ fn instance(host: &str) -> Instance {
 }
 
 fn hosts(list: &bytes::Bytes) -> String {
-    if let Some(list) = crate::protocol::json::JsonList::decode(list) {
+    if let Some(list) = rollcall_protocol::json::JsonList::decode(list) {
         return list.providers.iter().filter_map(|it| it.value.split(':').next()).collect();
     }
     let list: serde_json::Value = serde_json::from_slice(&service_info::standalone(list)).unwrap();

@@ -2,12 +2,12 @@
 //!
 //! The requests of an HTTP client arrive on any socket of any node, so only their payload is counted.
 
-use crate::gateway::Protocol;
-use crate::model::names::ConnectId;
-use crate::model::traffic::ClientTraffic;
-use crate::stats::Stats;
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::model::traffic::ClientTraffic;
 
 use super::{ClientKind, GatewayHost, GatewayTable};
+use crate::gateway::Protocol;
 
 impl<H: GatewayHost> GatewayTable<H> {
     /// Adds to the traffic of a connection.

@@ -5,21 +5,21 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_protocol::nacos::{Instance, register_id, repeated_register_id};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::tables::{Seed, SeededMap};
 use slab::Slab;
 use smallvec::SmallVec;
-
-use crate::gateway::{Grant, GrantTable, Refusal, RefusalKind, check_name};
-use crate::history::Cause;
-use crate::limits;
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::protocol::nacos::{Instance, register_id, repeated_register_id};
-use crate::session::RefusalReason;
-use crate::support::tables::{Seed, SeededMap};
 
 use super::batches::BatchAttempt;
 use super::replacement::Replacement;
 use super::requests::{Outcome, Pending, Submitted, closed, guarded};
 use super::{GatewayHost, GatewayTable, Reply};
+use crate::gateway::{Grant, GrantTable, check_name};
+use crate::limits;
+use crate::session::RefusalReason;
 
 /// Upper bound for an encoded instance. With the names around it, it must fit in one journal record
 /// and in one frame between nodes.

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::admission::{AdmissionDecision, TurnConditions};
-use crate::cluster::load::{CoreLoadMeter, LoadSigns};
-use crate::gateway::leases::LeaseEvent;
-use crate::limits;
+use rollcall_cluster::admission::{AdmissionDecision, TurnConditions};
+use rollcall_cluster::load::{CoreLoadMeter, LoadSigns};
 
 use super::{CoreReport, CoreSample, WorkerHost, gateway, turn_time};
+use crate::gateway::leases::LeaseEvent;
+use crate::limits;
 
 /// The event loop's side of admission control.
 pub(super) struct AdmissionDriver<R> {

@@ -6,9 +6,10 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use rollcall_meta_core::balance::MovedClients;
+use rollcall_protocol::model::names::ConnectId;
+
 use crate::gateway::answers::{MoveCause, MoveMethod};
-use crate::meta::balance::MovedClients;
-use crate::model::names::ConnectId;
 
 /// The Nacos address of a node as `host:port`. Without one, a client picks a node itself.
 pub type MoveTarget = Option<Arc<str>>;
@@ -176,7 +177,7 @@ impl PartialMove {
 
 #[cfg(test)]
 mod tests {
-    use crate::model::names::CoreId;
+    use rollcall_protocol::model::names::CoreId;
 
     use super::*;
 

@@ -1,9 +1,9 @@
 //! Notifies the session when another core does not keep up with this core's messages.
 
-use crate::model::names::CoreId;
-use crate::session::Event;
+use rollcall_protocol::model::names::CoreId;
 
 use super::WorkerHost;
+use crate::session::Event;
 
 /// What the session knows about the channels to all cores.
 pub(super) struct Congestion {

@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
-use crate::gateway::answers::{self, MoveMethod};
-use crate::limits;
-use crate::machine::Instant;
-use crate::meta::membership::EvacuationRound;
-use crate::model::closing::{CloseReason, SocketEndedBy};
-use crate::model::names::ConnectId;
-use crate::session::Event;
+use rollcall_meta_core::membership::EvacuationRound;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
+use rollcall_protocol::model::names::ConnectId;
 
 use super::client_move::{ClientMove, MovableClient};
 use super::handover::ClientHandover;
 use super::{CoreReport, WorkerEffect, WorkerHost, gateway, turn_time};
+use crate::gateway::answers::{self, MoveMethod};
+use crate::limits;
+use crate::session::Event;
 
 const MOVED: SocketEndedBy = SocketEndedBy::Us(CloseReason::Drain);
 

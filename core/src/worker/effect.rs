@@ -3,18 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_meta_core::centers::Center;
+use rollcall_meta_core::config_store::ConfigStore;
+use rollcall_protocol::model::closing::SocketEndedBy;
+use rollcall_protocol::model::names::{ConnectId, NodeId};
+
+use super::messages::{ClusterTopology, Ticket};
 use crate::engine::FederationEffect;
 use crate::gateway::Guard;
 use crate::gateway::stored::ListingEffect;
-use crate::meta::centers::Center;
-use crate::meta::config_store::ConfigStore;
-use crate::model::closing::SocketEndedBy;
-use crate::model::names::ConnectId;
-use crate::model::names::NodeId;
 use crate::query::Query;
 use crate::virtual_connections::ConnectionChange;
-
-use super::messages::{ClusterTopology, Ticket};
 
 /// What a machine asks its host to do.
 #[derive(Debug)]

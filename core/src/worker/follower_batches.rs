@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
+use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::replication::ToReplica;
+use rollcall_cluster::slots::SlotTable;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 use smallvec::SmallVec;
 
-use crate::cluster::peer_message::{PeerMessage, PeerPayload};
-use crate::cluster::replication::ToReplica;
-use crate::cluster::slots::SlotTable;
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::NodeId;
 
 type AddressedMessage = (NodeId, Box<PeerMessage>);
 
@@ -81,10 +81,11 @@ impl FollowerBatches {
 mod tests {
     use std::time::Duration;
 
+    use rollcall_cluster::replication::Position;
+    use rollcall_cluster::slots::{Epoch, Slot, SlotFollower, SlotRow, TableVersion};
+    use rollcall_protocol::model::names::Incarnation;
+
     use super::*;
-    use crate::cluster::replication::Position;
-    use crate::cluster::slots::{Epoch, Slot, SlotFollower, SlotRow, TableVersion};
-    use crate::model::names::Incarnation;
 
     const FIRST_REPLICA: NodeId = NodeId(2);
     const LEARNER: NodeId = NodeId(3);

@@ -1,12 +1,12 @@
 //! Gives the gateway table its share of a turn: its timeouts, its lease messages, and its events
 //! for the engine.
 
-use crate::gateway::leases::LeaseEvent;
-use crate::limits;
-use crate::machine::{Instant, Now};
-use crate::virtual_connections::{GatewayTable, LeaseRoute};
+use rollcall_protocol::machine::{Instant, Now};
 
 use super::{SiblingMessage, WorkerEffect, WorkerHost, turn_time};
+use crate::gateway::leases::LeaseEvent;
+use crate::limits;
+use crate::virtual_connections::{GatewayTable, LeaseRoute};
 
 /// The event loop's side of the gateway table.
 pub(super) struct GatewayDriver {

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::ConnectId;
+
 use super::client_move::MoveTarget;
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::ConnectId;
 
 /// The progress of moving a set of clients.
 pub(super) struct ClientHandover {
@@ -73,7 +74,7 @@ impl ClientHandover {
 
 #[cfg(test)]
 mod tests {
-    use crate::model::names::CoreId;
+    use rollcall_protocol::model::names::CoreId;
 
     use super::*;
 

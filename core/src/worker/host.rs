@@ -7,19 +7,21 @@ use std::cell::RefCell;
 use std::ops::Deref;
 use std::time::Duration;
 
-use crate::admission::{AdmissionControl, AdmissionCounts, AdmissionDecision, WorkProgress};
-use crate::cluster::link::PeerSilence;
+use rollcall_cluster::admission::{
+    AdmissionControl, AdmissionCounts, AdmissionDecision, WorkProgress,
+};
+use rollcall_cluster::arrival::PeerArrival;
+use rollcall_cluster::link::PeerSilence;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{ConnectId, CoreId, NodeId};
+
+use super::effect::WorkerEffect;
+use super::messages::{ChannelInput, CoreReport, ProbeEvent, SiblingMessage};
 use crate::engine::{ClientEffect, Engine, Observer};
 use crate::gateway::BoltPrincipals;
 use crate::gateway::config_store::ConfigListeners;
 use crate::gateway::leases::LeaseMessage;
-use crate::machine::{Instant, Now};
-use crate::model::names::{ConnectId, CoreId, NodeId};
 use crate::virtual_connections::{GatewayHost, GatewayTable};
-
-use super::PeerArrival;
-use super::effect::WorkerEffect;
-use super::messages::{ChannelInput, CoreReport, ProbeEvent, SiblingMessage};
 
 /// Everything around a worker machine.
 pub trait WorkerHost: ClientIo + NodeIo {}

@@ -4,24 +4,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::link::PeerSilence;
-use crate::cluster::load::LoadSigns;
-use crate::cluster::peer_message::PeerMessage;
-use crate::cluster::slots::{SlotTable, StoredAmount};
-use crate::data::OwnerReport;
-use crate::gateway::leases::LeaseMessage;
-use crate::gateway::probes::{ProbePolicy, ProbeResult};
-use crate::gateway::stored::Probe;
-use crate::meta::config_store::{ConfigKey, ConfigStore};
-use crate::meta::membership::ClientMemory;
-use crate::meta::membership::EvacuationRound;
-use crate::meta::overrides::Ending;
-use crate::meta::{MetaCommand, MetaState};
-use crate::model::names::{CoreId, NodeCore, NodeId};
-use crate::query::{AdminCommand, Query};
-use crate::session::core_message::CoreMessage;
+use rollcall_cluster::link::PeerSilence;
+use rollcall_cluster::load::LoadSigns;
+use rollcall_cluster::peer_message::PeerMessage;
+use rollcall_cluster::slots::{OwnerReport, SlotTable, StoredAmount};
+use rollcall_meta_core::config_store::{ConfigKey, ConfigStore};
+use rollcall_meta_core::membership::{ClientMemory, EvacuationRound};
+use rollcall_meta_core::overrides::Ending;
+use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::model::names::{CoreId, NodeCore, NodeId};
+use rollcall_protocol::model::probe::ProbeResult;
 
 use super::client_move::ClientMove;
+use crate::gateway::leases::LeaseMessage;
+use crate::gateway::probes::ProbePolicy;
+use crate::gateway::stored::Probe;
+use crate::query::{AdminCommand, Query};
+use crate::session::core_message::CoreMessage;
 
 /// Matches a core's reply to the control executor's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,7 +95,7 @@ pub enum CoreReport {
     Done(Ticket, u64),
     /// The core makes progress. These are its data links that are up, and what it stores.
     Probed(CoreId, Vec<PeerSilence>, StoredAmount),
-    /// A core of a cluster node has been probed: see [`crate::meta::membership::Event::CoreMemory`].
+    /// A core of a cluster node has been probed: see [`rollcall_meta_core::membership::Event::CoreMemory`].
     Memory(CoreId, ClientMemory, u64),
     /// The signs of overload that a core has had since its last probe.
     Load(LoadSigns),

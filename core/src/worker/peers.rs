@@ -6,17 +6,15 @@
 use std::sync::Arc;
 use std::vec;
 
-use crate::gateway::homes::{HomeCandidate, Homes};
-use crate::gateway::leases::LeaseEvent;
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{CoreId, Incarnation, NodeId};
-use crate::older_peers;
+use rollcall_cluster::arrival::PeerArrival;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{CoreId, Incarnation, NodeId};
 
 use super::follower_batches::FollowerBatches;
-use super::{
-    ClusterTopology, PeerArrival, SiblingMessage, WorkerEffect, WorkerHost, gateway, turn_time,
-};
+use super::{ClusterTopology, SiblingMessage, WorkerEffect, WorkerHost, gateway, turn_time};
+use crate::gateway::homes::{HomeCandidate, Homes};
+use crate::gateway::leases::LeaseEvent;
+use crate::{limits, older_peers};
 
 const ARRIVALS_PER_CLOCK_READ: usize = 32;
 

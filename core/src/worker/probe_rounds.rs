@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use crate::gateway::probes::ProbePolicy;
-use crate::limits;
-use crate::machine::Instant;
+use rollcall_protocol::machine::Instant;
 
 use super::{ClusterTopology, ProbeEvent, WorkerEffect, WorkerHost, turn_time};
+use crate::gateway::probes::ProbePolicy;
+use crate::limits;
 
 /// The schedule of a core's probes.
 #[derive(Default)]

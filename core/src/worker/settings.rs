@@ -4,17 +4,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::auth::AccessKey;
-use crate::gateway::{KeyChange, Revocation};
-use crate::meta::centers::Center;
-use crate::meta::cluster_settings::nacos_tokens_id;
-use crate::meta::config_store::{ConfigKey, ConfigStore};
-use crate::meta::{MetaCommand, MetaState};
-use crate::model::names::{ConnectId, DataInfoId};
-use crate::query::AdminCommand;
-use crate::session::Event;
+use rollcall_meta_core::auth::AccessKey;
+use rollcall_meta_core::centers::Center;
+use rollcall_meta_core::cluster_settings::nacos_tokens_id;
+use rollcall_meta_core::config_store::{ConfigKey, ConfigStore};
+use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::model::names::{ConnectId, DataInfoId};
 
 use super::{WorkerEffect, WorkerHost, gateway};
+use crate::gateway::{KeyChange, Revocation};
+use crate::query::AdminCommand;
+use crate::session::Event;
 
 /// Reads the settings at startup. Nothing is registered under earlier keys, so nothing is revoked.
 pub(super) fn load(host: &mut impl WorkerHost) {

@@ -5,14 +5,14 @@ use std::rc::Rc;
 use bytes::Bytes;
 use rollcall_protocol::grpc::{GrpcConnection, GrpcEvent, GrpcOutput, Http2Error};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_protocol::model::names::ConnectId;
-
-use crate::net::{CloseReason, Outgoing, SocketEndedBy};
 
 use super::GrpcService;
 use super::closing::{self, Closing};
 use super::proxied::ProxiedGrpc;
 use super::send_queue::{GrpcSendQueue, PendingGrpcMessage};
+use crate::net::Outgoing;
 
 pub(super) struct GrpcClient<S: GrpcService> {
     pub(super) id: ConnectId,

@@ -2,9 +2,8 @@
 //! gateway.
 
 use rollcall_protocol::grpc::{CallError, Http2Error, Http2ErrorCode};
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
-
-use crate::net::{CloseReason, SocketEndedBy};
 
 /// Why a connection closes.
 #[derive(Clone, Copy, Debug)]

@@ -7,11 +7,12 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_cluster::admission::connections::{Admission, AppPermit};
+use rollcall_protocol::model::closing::SocketEndedBy;
 use rollcall_protocol::proxy::forwarded_grpc_client;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::{GrpcSendQueue, GrpcService};
-use crate::net::{Admission, AppPermit, SocketEndedBy};
 use crate::tls::PeerCertificate;
 
 pub(super) struct ProxiedGrpc {

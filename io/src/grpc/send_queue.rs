@@ -5,12 +5,12 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use rollcall_cluster::limits;
+use rollcall_protocol::model::closing::SocketEndedBy;
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::nacos::GrpcMessage;
 use smallvec::SmallVec;
 
 use crate::executor::WakeHandle;
-use crate::net::SocketEndedBy;
 
 /// The connections that need flushing, each listed once.
 #[derive(Debug)]

@@ -5,14 +5,13 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
-use crate::buffer_budget::tests::OtherServer;
-use crate::executor;
-use crate::net::ConnectionLimits;
-
 use bytes::Bytes;
+use rollcall_cluster::admission::connections::ConnectionLimits;
 use rollcall_protocol::nacos::GrpcMessage;
 
 use super::*;
+use crate::buffer_budget::tests::OtherServer;
+use crate::executor;
 
 const LIMIT: usize = 100_000;
 const NOW: Now = Now { monotonic: Instant(1), wall_ms: 0 };

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_cluster::admission::connections::{Admission, ConnectionPermit};
 use rollcall_cluster::limits;
 use socket2::SockRef;
 
@@ -15,7 +16,6 @@ use super::transport::{ConnectionOrigin, PeerKind};
 use super::{HandoffChannel, HttpRefusal, HttpServerState, HttpService, connection};
 use crate::executor::rt::{sleep, spawn};
 use crate::listener::{ListenError, RefusedPort, bind_all, bind_exclusive};
-use crate::net::{Admission, ConnectionPermit};
 use crate::runtime::{self, TcpStream};
 use crate::stream::canonical;
 use crate::tls::PortTls;

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use rollcall_cluster::admission::connections::Admission;
 use rollcall_cluster::limits;
 use rollcall_protocol::support::address_key::AddressKey;
-
-use crate::net::Admission;
 
 /// The limits of one HTTP port. The [budget](crate::buffer_budget) of an executor may leave it less
 /// memory.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_io::AsyncRead;
 use hyper::StatusCode;
 use hyper::header::{FORWARDED, HeaderValue};
+use rollcall_cluster::admission::connections::{Admission, AppPermit};
 use rollcall_protocol::proxy::{
     self, FORWARDED_FOR, HeaderProgress, ProxyHeaderError, ProxyHeaderReader,
 };
@@ -17,7 +18,6 @@ use rollcall_protocol::proxy::{
 use super::permits::HttpPermit;
 use super::transport::{ConnectionOrigin, PeerKind};
 use super::{HttpRefusal, RequestHead, ViaProxy};
-use crate::net::{Admission, AppPermit};
 use crate::runtime::TcpStream;
 
 /// Enough for a header with the usual extensions.

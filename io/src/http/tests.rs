@@ -595,10 +595,12 @@ fn one_of_two_stalled_readers_is_cut_when_unread_responses_exceed_their_limit() 
 
 #[test]
 fn a_connection_beyond_the_configured_limit_gets_503() {
-    let admission = crate::net::Admission::new(crate::net::ConnectionLimits {
-        connections: 1,
-        ..Default::default()
-    });
+    let admission = rollcall_cluster::admission::connections::Admission::new(
+        rollcall_cluster::admission::connections::ConnectionLimits {
+            connections: 1,
+            ..Default::default()
+        },
+    );
     let server = TestHttpServer::with(move |port| {
         let ports = vec![port.with_admission(&admission)];
         vec![HttpServer::start(ports, HttpLimits::default(), Echo).expect("a server")]

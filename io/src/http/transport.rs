@@ -17,6 +17,7 @@ use bytes::Bytes;
 use futures_io::{AsyncRead, AsyncWrite};
 use futures_rustls::server::TlsStream;
 use hyper::rt::{Read, ReadBufCursor, Write};
+use rollcall_cluster::admission::connections::{Admission, AppPermit, ConnectionPermit};
 use rollcall_cluster::limits;
 use rustls::ServerConnection;
 
@@ -25,7 +26,6 @@ use super::capacity::RequestCounts;
 use super::long_target::LongTarget;
 use super::refusal::Cutoff;
 use super::{HttpLimits, Urgency, traffic};
-use crate::net::{Admission, AppPermit, ConnectionPermit};
 use crate::runtime::TcpStream;
 use crate::stream::shut_down;
 use crate::sys;

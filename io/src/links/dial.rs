@@ -15,9 +15,10 @@ use std::time::Duration;
 
 use rollcall_cluster::limits;
 use rollcall_cluster::link::{
-    Backoff, DialTarget, HandshakeError, LinkRefusal, LinkRefusalReason, NodeIdentity,
+    DialTarget, HandshakeError, LinkRefusal, LinkRefusalReason, NodeIdentity,
 };
 use rollcall_protocol::model::names::NodeId;
+use rollcall_protocol::support::backoff::Backoff;
 
 use super::acceptor::{HandshakeFailure, dial_handshake, identity_handshake};
 use super::errors::LinkEnd;

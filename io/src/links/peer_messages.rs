@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_cluster::arrival::LEASE_TOPIC;
-pub use rollcall_cluster::arrival::PeerArrival;
+use rollcall_cluster::arrival::PeerArrival;
 use rollcall_cluster::limits;
 use rollcall_cluster::link::{DialTarget, Hello, LinkPurpose, LinkTopic, Peer, PeerSilence};
 use rollcall_cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage};

@@ -8,19 +8,17 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_cluster::admission::connections::{Admission, AdmissionError};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use socket2::SockRef;
-
-use crate::listener;
-use crate::log_limit::LogLimiter;
 
 use super::connection::Announcement;
 use super::proxied::ProxiedSocket;
 use super::tls_mode::ConnectionTls;
-use super::{
-    Admission, AdmissionError, CloseReason, ConnectionPhase, Deadline, FrameService, Framing, Net,
-    NetConnection, SocketEndedBy, SocketKey,
-};
+use super::{ConnectionPhase, Deadline, FrameService, Framing, Net, NetConnection, SocketKey};
+use crate::listener;
+use crate::log_limit::LogLimiter;
 
 /// At most one refusal is logged per interval.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);

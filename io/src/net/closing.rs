@@ -12,14 +12,12 @@ use std::time::Duration;
 
 use rollcall_cluster::limits;
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::proxy::ProxyHeaderError;
 
 use super::tls_mode::ConnectionTls;
-use super::{
-    CloseReason, ConnectionPhase, Deadline, FrameService, Framing, Net, NetConnection,
-    SocketEndedBy, SocketKey,
-};
+use super::{ConnectionPhase, Deadline, FrameService, Framing, Net, NetConnection, SocketKey};
 
 impl<F: Framing> Net<F> {
     /// Starts closing an open connection. Queued output is written first if `ended_by` allows it.

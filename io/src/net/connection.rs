@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use rollcall_cluster::limits;
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::closing::SocketEndedBy;
 
 use super::outgoing::{InFlightSend, Outgoing};
 use super::proxied::ProxiedSocket;
-use super::service::SocketEndedBy;
 use super::settings::NetOptions;
 use super::slots::Deadline;
 use super::tls_mode::ConnectionTls;

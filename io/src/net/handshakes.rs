@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use rollcall_cluster::admission::{AdmissionDecision, HandshakeQueue};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_protocol::support::tables::Seed;
 
 use super::tls_mode::ConnectionTls;
 use super::transport::Chunk;
-use super::{CloseReason, Deadline, FrameService, Framing, Net, SocketEndedBy, SocketKey};
+use super::{Deadline, FrameService, Framing, Net, SocketKey};
 use crate::clock::Clock;
 use crate::host;
 use crate::tls::PortTls;

@@ -3,13 +3,13 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_cluster::admission::connections::AppPermit;
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_protocol::proxy::{HeaderProgress, ProxyHeaderError, ProxyHeaderReader};
 
 use super::tls_mode::ConnectionTls;
 use super::transport::Chunk;
-use super::{
-    AppPermit, CloseReason, Deadline, FrameService, Framing, Net, SocketEndedBy, SocketKey,
-};
+use super::{Deadline, FrameService, Framing, Net, SocketKey};
 
 /// What only the connection of a trusted proxy has.
 #[derive(Debug)]

@@ -8,6 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_protocol::model::names::ConnectId;
 
 use super::outgoing::Outgoing;
@@ -15,8 +16,7 @@ use super::pool::Pool;
 use super::tls_mode::ConnectionTls;
 use super::transport::{Chunk, SocketEvent, lacks_resource};
 use super::{
-    CloseReason, ConnectionPhase, Deadline, Flow, FrameLen, FrameService, Framing, Net,
-    NetConnection, SocketEndedBy, SocketKey,
+    ConnectionPhase, Deadline, Flow, FrameLen, FrameService, Framing, Net, NetConnection, SocketKey,
 };
 
 /// Why frame parsing stopped.

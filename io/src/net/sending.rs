@@ -8,13 +8,11 @@ use std::io;
 use std::time::Duration;
 
 use rollcall_cluster::limits;
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 
 use super::outgoing::InFlightSend;
 use super::tls_mode::ConnectionTls;
-use super::{
-    CloseReason, ConnectionPhase, Deadline, FrameService, Framing, Net, NetConnection,
-    SocketEndedBy, SocketKey,
-};
+use super::{ConnectionPhase, Deadline, FrameService, Framing, Net, NetConnection, SocketKey};
 
 /// Long sends that are waiting for a later turn.
 #[derive(Default)]

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-pub use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
+use rollcall_protocol::model::closing::SocketEndedBy;
 use rollcall_protocol::model::names::ConnectId;
 
 use super::outgoing::Outgoing;

@@ -13,8 +13,9 @@ use std::time::Duration;
 
 use rollcall_cluster::limits;
 use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::closing::SocketEndedBy;
 
-use super::{ConnectionPhase, Framing, Net, SocketEndedBy, SocketKey};
+use super::{ConnectionPhase, Framing, Net, SocketKey};
 
 const STALL_THRESHOLD_NS: u64 = limits::STALL_THRESHOLD.as_nanos() as u64;
 const EXTENSION_NS_MAX: u64 = limits::INPUT_LAG_EXTENSION_MAX.as_nanos() as u64;

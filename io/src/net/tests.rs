@@ -10,17 +10,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_cluster::admission::connections::{
+    Admission, AdmissionError, ConnectionLimits, LimitKey,
+};
 use rollcall_cluster::limits;
 use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_protocol::model::names::{ConnectId, CoreId};
 use rollcall_protocol::support::address_key::AddressKey;
 
 use super::outgoing::InFlightSend;
 use super::transport::{Chunk, SocketEvent, SocketKey, SocketTransport, TransportErrors};
-use super::{
-    Admission, AdmissionError, CloseReason, ConnectionLimits, Flow, FrameLen, FrameService,
-    Framing, LimitKey, Net, NetOptions, Outgoing, SocketEndedBy,
-};
+use super::{Flow, FrameLen, FrameService, Framing, Net, NetOptions, Outgoing};
 use crate::buffer_budget::BufferKind;
 use crate::buffer_budget::tests::{OtherServer, on_executor};
 use crate::tls::{self, AlpnProtocol, PortTls, TlsCredentials, TlsFiles};

@@ -2,11 +2,10 @@
 //! TLS.
 
 use rollcall_cluster::limits;
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 
 use super::handshakes::WaitingHello;
-use super::{
-    CloseReason, ConnectionPhase, Deadline, FrameService, Framing, Net, SocketEndedBy, SocketKey,
-};
+use super::{ConnectionPhase, Deadline, FrameService, Framing, Net, SocketKey};
 use crate::log_limit::LogLimiter;
 use crate::tls::{self, TlsBuffers, TlsSession, TlsSessionError};
 

@@ -13,13 +13,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rollcall_cluster::admission::connections::{Admission, ConnectionPermit};
 use rollcall_cluster::limits;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use rollcall_protocol::support::address_key::AddressKey;
 use socket2::SockRef;
 
 use crate::executor::rt;
-use crate::net::{Admission, ConnectionPermit};
 use crate::runtime::{self, TcpStream};
 use crate::stream::{canonical, read, shut_down, write};
 

@@ -6,7 +6,8 @@ use std::net::Shutdown;
 use std::time::Duration;
 
 use rollcall_cluster::stats::Stats;
-use rollcall_io::net::{NetOptions, SocketEndedBy, TransportKind};
+use rollcall_io::net::{NetOptions, TransportKind};
+use rollcall_protocol::model::closing::SocketEndedBy;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::over_both_transports;

@@ -3,7 +3,9 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 
-use rollcall_io::net::{CloseReason, ConnectionLimits, NetOptions, SocketEndedBy, TransportKind};
+use rollcall_cluster::admission::connections::ConnectionLimits;
+use rollcall_io::net::{NetOptions, TransportKind};
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 
 use crate::over_both_transports;
 use crate::server::{SHORT_TIMER, ScriptedReply, Seen, TestNetServer, frame, receive};

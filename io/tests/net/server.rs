@@ -8,15 +8,16 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use rollcall_cluster::admission::connections::{Admission, ConnectionLimits};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{
     CoreAssignment, RunningCore, Wakeup, available_cpus, plan_cores, start_core,
 };
 use rollcall_io::listener::bind_all;
 use rollcall_io::net::{
-    Admission, ConnectionLimits, Flow, FrameLen, FrameService, Framing, Net, NetOptions, Outgoing,
-    SocketEndedBy, TransportKind,
+    Flow, FrameLen, FrameService, Framing, Net, NetOptions, Outgoing, TransportKind,
 };
+use rollcall_protocol::model::closing::SocketEndedBy;
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::support::shared_body::SharedBody;
 use socket2::{Domain, Socket, Type};

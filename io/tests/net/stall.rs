@@ -6,7 +6,8 @@ use std::sync::mpsc::{self, Sender};
 use std::time::Duration;
 
 use rollcall_io::clock::Clock;
-use rollcall_io::net::{NetOptions, SocketEndedBy, TransportKind};
+use rollcall_io::net::{NetOptions, TransportKind};
+use rollcall_protocol::model::closing::SocketEndedBy;
 
 use crate::over_both_transports;
 use crate::server::{SHORT_TIMER, ScriptedReply, Seen, TIMEOUT, TestNetServer, frame, receive};

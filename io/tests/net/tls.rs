@@ -10,8 +10,9 @@ use std::time::{Duration, SystemTime};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair,
 };
-use rollcall_io::net::{CloseReason, NetOptions, SocketEndedBy, TransportKind};
+use rollcall_io::net::{NetOptions, TransportKind};
 use rollcall_io::tls::{AlpnProtocol, ClientFiles, PortTls, TlsCredentials, TlsFiles};
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::pki_types::{PrivateKeyDer, ServerName};

@@ -38,11 +38,11 @@ use hyper::HeaderMap;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::auth::{AccessKey, AdminRole};
-use rollcall_core::meta::centers::Center;
-use rollcall_core::meta::config_store::ConfigAuthor;
-use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_io::http::HttpRequest;
+use rollcall_meta_core::auth::{AccessKey, AdminRole};
+use rollcall_meta_core::centers::Center;
+use rollcall_meta_core::config_store::ConfigAuthor;
+use rollcall_protocol::model::names::{DataInfoId, Name};
 
 use crate::Role;
 use crate::auth::access::permission_denied;

@@ -15,11 +15,11 @@ use std::rc::Rc;
 
 use rollcall_base::messages::GroupNames;
 use rollcall_base::messages::catalog::{CatalogBody, CatalogQuery, CatalogRequest, ToolError};
-use rollcall_core::cluster::slots::SlotSet;
-use rollcall_core::meta::nacos_switches;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::tools::switches;
+use rollcall_cluster::slots::SlotSet;
 use rollcall_meta::database::encode;
+use rollcall_meta_core::nacos_switches;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::tools::switches;
 
 use super::node::AdminNode;
 use super::peer_query::CatalogPeerQuery;

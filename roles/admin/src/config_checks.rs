@@ -6,7 +6,7 @@ pub mod warnings;
 
 use std::sync::Arc;
 
-use rollcall_core::meta::config_store::{ConfigCommand, ConfigEntry, KeptAttributes};
+use rollcall_meta_core::config_store::{ConfigCommand, ConfigEntry, KeptAttributes};
 
 use crate::node::AdminNode;
 use crate::settings::may_be_stale;

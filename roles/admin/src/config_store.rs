@@ -18,12 +18,12 @@ use std::time::Duration;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{
+use rollcall_io::executor::rt;
+use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
     ConfigStore, ConfigWrite, GrayRule, KeptAttributes,
 };
-use rollcall_core::meta::{MetaRefusal, namespaces};
-use rollcall_io::executor::rt;
+use rollcall_meta_core::{MetaRefusal, namespaces};
 
 use super::auth::config_store_rights::ConfigRights;
 use super::node::AdminNode;

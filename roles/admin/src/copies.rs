@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::task::Poll;
 
-use rollcall_core::cluster::slots::{Slot, SlotRow, SlotSet, SlotTable};
+use rollcall_cluster::slots::{Slot, SlotRow, SlotSet, SlotTable};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::NodeId;
 use rollcall_core::query::{Query, QueryResult};
 use rollcall_io::executor::rt;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 use crate::gather::{cores, unexpected_answer};
 use crate::node::{AdminNode, QueryError};

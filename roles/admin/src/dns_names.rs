@@ -6,14 +6,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use rollcall_core::auth::{AccessKeys, Permission};
 use rollcall_core::gateway::Guard;
 use rollcall_core::limits;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::dns::search::{NameMatch, NameMatcher, NameSearch};
 use rollcall_core::query::{DataInfoIdRow, DatumRow, Query};
 use rollcall_io::executor::rt;
+use rollcall_meta_core::auth::{AccessKeys, Permission};
+use rollcall_protocol::dns::search::{NameMatch, NameMatcher, NameSearch};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::version::DatumVersion;
 
 use crate::gather::{deadline, for_each};
 use crate::node::{AdminNode, QueryError};

@@ -7,38 +7,37 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_base::process::release::Release;
-use rollcall_core::cluster::link::Advertised;
-use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable};
-use rollcall_core::history::{Cause, Change, HistoryEntry};
+use rollcall_cluster::history::{Cause, Change, HistoryEntry};
+use rollcall_cluster::link::{Advertised, Roles};
+use rollcall_cluster::slots::{NodeState, Slot, SlotRow, SlotTable};
+use rollcall_cluster::stats::Stats;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
-use rollcall_core::model::lifetime::Registered;
-use rollcall_core::model::listeners::{ListenerList, ListenerRow};
-use rollcall_core::worker::client_move::ClientMove;
-
-use rollcall_core::meta::cluster::NodeRecord as Listed;
-use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaState};
-use rollcall_core::model::names::{CoreId, DataInfoId, NodeId, RegisterId, Scope};
-use rollcall_core::model::publisher::{Holder, Publisher};
-use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::query::topic::{Projection, TopicKey};
 use rollcall_core::query::{
     AdminCommand, BusyRow, ClientInfo, ConfiguratorRow, ConnectionRow, CoreCounts, DataInfoIdRow,
     DatumRow, PageCursor, PublisherRow, Query, QueryResult, RegistrationRow, ResultPage, Selection,
     SharedPublisher, SubscribedRow, SubscriberRow,
 };
-use rollcall_core::stats::Stats;
-use rollcall_core::support::budget::MemoryBudget;
-use rollcall_core::support::listing_memory::ListingMemory;
-use rollcall_core::support::transfer_memory::TransferMemory;
+use rollcall_core::worker::client_move::ClientMove;
 use rollcall_meta::raft::{LatencyTotals, RecoveryPoint};
+use rollcall_meta_core::cluster::NodeRecord as Listed;
+use rollcall_meta_core::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
+use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaState};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::listeners::{ListenerList, ListenerRow};
+use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId, RegisterId, Scope};
+use rollcall_protocol::model::publisher::{Holder, Publisher};
+use rollcall_protocol::sofa::Boxes;
+use rollcall_protocol::support::budget::MemoryBudget;
+use rollcall_protocol::support::listing_memory::ListingMemory;
+use rollcall_protocol::support::transfer_memory::TransferMemory;
 
 use super::api::peer_queries;
 use super::late_peers::LatePeers;
 use super::node::{
     AdminNode, ClusterFacts, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase,
-    Pending, ProposalError, ProposalOutcome, QueryError, Roles,
+    Pending, ProposalError, ProposalOutcome, QueryError,
 };
 use super::peer_query::{AdminPeerQuery, PeerError};
 
@@ -386,7 +385,7 @@ impl FakeNode {
 
     pub(super) fn is_off(&self, ip: &str, app: &str) -> bool {
         let ip: IpAddr = ip.parse().expect("a valid address");
-        let side = rollcall_core::meta::RegistrationSide::Publisher;
+        let side = rollcall_meta_core::RegistrationSide::Publisher;
         self.meta.borrow().is_client_off(side, ip, app)
     }
 }
@@ -453,7 +452,7 @@ impl FakeCore {
 /// The record that a core would hold.
 fn held(row: &PublisherRow) -> SharedPublisher {
     let registration = &row.registration;
-    let precedence = rollcall_core::model::publisher::Precedence {
+    let precedence = rollcall_protocol::model::publisher::Precedence {
         version: registration.version,
         stamp: 1,
         timestamp: registration.client_ms,

@@ -5,7 +5,7 @@
 
 mod nodes;
 
-use rollcall_core::model::names::NodeId;
+use rollcall_protocol::model::names::NodeId;
 
 use super::node::{ClusterFacts, NodeFacts, NodePhase, SlotFacts, label};
 pub(super) use nodes::{

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_cluster::stats::Stats;
 use rollcall_core::gateway::cut_offs::ClientAccess;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::query::{
     ConfiguratorRow, ConnectionRow, CoreCounts, DataInfoIdRow, DatumRow, PageCursor, PublisherRow,
     Query, QueryResult, ResultPage, SharedPublisher, SubscribedRow, SubscriberRow,
 };
-use rollcall_core::stats::Stats;
-use rollcall_core::support::transfer_memory::TransferReservation;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId};
+use rollcall_protocol::support::transfer_memory::TransferReservation;
 use serde_json::Value;
 
 use super::node::{AdminNode, ClusterFacts, QueryError};

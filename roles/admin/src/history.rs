@@ -11,10 +11,10 @@ use rollcall_base::http::history::parse_filter;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::http::time::utc;
-use rollcall_core::history::{HistoryEntry, HistoryFilter, HistoryPage};
+use rollcall_cluster::history::{HistoryEntry, HistoryFilter, HistoryPage};
 use rollcall_core::limits;
-use rollcall_core::model::names::Name;
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::model::names::Name;
 
 use super::gather;
 use super::node::AdminNode;

@@ -47,10 +47,11 @@ pub use late_peers::LatePeers;
 pub use node::{
     AdminNode, AdvertisedBolt, ClusterFacts, ConfigStoreFacts, DiscoveryPreference,
     LargeResponsePermit, NodeEntry, NodeFacts, NodePhase, Pending, ProposalError, ProposalOutcome,
-    QueryError, RaftFacts, Roles, SlotFacts,
+    QueryError, RaftFacts, SlotFacts,
 };
 pub use peer_query::{AdminPeerQuery, PeerError};
 pub use rollcall_base::http::access::AccessPolicy;
+pub use rollcall_cluster::link::Roles;
 pub use server::AdminServer;
 
 pub use api::centers::configure as configure_center;

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
 use rollcall_base::auth::node_guard::NodeGuard;
-use rollcall_core::stats::{Histogram, MetricFamily, MetricKind, MetricSample, Stats};
+use rollcall_cluster::stats::{Histogram, MetricFamily, MetricKind, MetricSample, Stats};
 use rollcall_io::host;
 
 use super::Role;
@@ -243,9 +243,10 @@ mod tests {
     use std::collections::BTreeSet;
 
     use rollcall_base::process::release::Release;
+    use rollcall_cluster::link::Roles;
 
     use super::*;
-    use crate::{DiscoveryPreference, Roles};
+    use crate::DiscoveryPreference;
 
     pub(super) fn facts() -> NodeFacts {
         NodeFacts {

@@ -8,16 +8,17 @@ mod listing;
 use std::net::IpAddr;
 use std::rc::Rc;
 
-use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind};
-use rollcall_core::history::Cause;
+use rollcall_cluster::history::Cause;
+use rollcall_core::gateway::{Caller, Protocol};
 use rollcall_core::limits;
-use rollcall_core::meta::overrides::{
-    self, Author, Edits, EffectiveInstance, Ending, Override, OverrideChange, OverrideRefusal,
-};
-use rollcall_core::meta::{MetaCommand, MetaState, RegistrationSide};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::executor::rt;
+use rollcall_meta_core::overrides::{
+    self, Author, EffectiveInstance, Ending, Override, OverrideChange, OverrideRefusal,
+};
+use rollcall_meta_core::{MetaCommand, MetaState, RegistrationSide};
+use rollcall_protocol::instance_text::{Edits, InstanceAddress};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::audit::audit_change;
 use super::history::OverrideNote;

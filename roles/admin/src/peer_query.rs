@@ -9,16 +9,16 @@ mod scan;
 
 use std::net::{IpAddr, SocketAddr};
 
-use rollcall_core::auth::KeyEdits;
-use rollcall_core::history::HistoryFilter;
-use rollcall_core::meta::balance::Transfers;
-use rollcall_core::meta::config_store::ConfigKey;
-use rollcall_core::model::listeners::ListenerState;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::dns::NameSearch;
-use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_cluster::history::HistoryFilter;
 use rollcall_core::query::AdminCommand;
 use rollcall_io::links::{LinkRequestError, SendError};
+use rollcall_meta_core::auth::KeyEdits;
+use rollcall_meta_core::balance::Transfers;
+use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_protocol::dns::NameSearch;
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::listeners::ListenerState;
+use rollcall_protocol::model::names::DataInfoId;
 use serde::{Deserialize, Serialize};
 
 pub(super) use catalog::{CatalogPeerQuery, PageRequest, ScanFilter};

@@ -15,14 +15,16 @@ use rollcall_base::http::access::{AccessPolicy, bearer};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::powershell;
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
+use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
 use rollcall_io::http::{
     Admitted, HandoffChannel, HttpLimits, HttpListener, HttpRefusal, HttpRequest, HttpResponse,
     HttpServer, HttpService, Preparation, RequestHead, Urgency,
 };
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::api::{self, ApiCall};
+use super::auth;
 use super::auth::access::{self, AdminGrant};
 use super::auth::audit::AuditLog;
 use super::auth::route_policy::RoutePolicy;
@@ -30,7 +32,7 @@ use super::auth::tickets::Tickets;
 use super::console::{self, RecentHistory};
 use super::metrics::{self, ResponseCounts};
 use super::node::{AdminNode, NodePhase};
-use super::{Role, auth, gather, history};
+use super::{Role, gather, history};
 use routes::RouteMatch;
 
 /// The state shared by all admin ports of a node.

@@ -5,10 +5,10 @@
 
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::gateway::stored::{StoredWriter, WriteStep};
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::meta::{MetaCommand, MetaRefusal, MetaState};
 use rollcall_io::executor::rt;
+use rollcall_meta_core::{MetaCommand, MetaRefusal, MetaState};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use crate::node::{AdminNode, ProposalError, split_refusal};
 

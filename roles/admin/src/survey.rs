@@ -19,8 +19,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::model::names::{Name, NodeId};
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::model::names::{Name, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::node::AdminNode;

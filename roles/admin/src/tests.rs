@@ -25,12 +25,12 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::{HeaderMap, Method, StatusCode};
-use rollcall_core::meta::{OffClient, RegistrationSide};
-use rollcall_core::model::clients::ClientSelector;
-use rollcall_core::model::names::CoreId;
 use rollcall_core::query::AdminCommand;
 use rollcall_io::executor::{WakeHandle, run_control};
 use rollcall_io::http::{Admitted, HttpRequest, HttpService};
+use rollcall_meta_core::{OffClient, RegistrationSide};
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::CoreId;
 use serde_json::{Value, json};
 
 use super::fake::{self, CLIENT, FakeCore, FakeNode};

@@ -6,11 +6,12 @@ pub mod control;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use rollcall_core::gateway::{Grant, Refusal};
-use rollcall_core::model::names::CoreId;
-use rollcall_core::protocol::nacos::InstanceFilter;
+use rollcall_core::gateway::Grant;
 use rollcall_core::query::QueryResult;
 use rollcall_core::worker::{CoreReport, SiblingMessage};
+use rollcall_protocol::model::names::CoreId;
+use rollcall_protocol::nacos::InstanceFilter;
+use rollcall_protocol::refusal::Refusal;
 
 pub use control::{
     ClientConfigWrite, ControlRequest, ControlResponse, GroupNames, NodeReadiness, OverrideRequest,
@@ -19,9 +20,9 @@ pub use control::{
 
 // The old paths of these types.
 #[doc(hidden)]
-pub use rollcall_core::auth::LoginLink;
-#[doc(hidden)]
 pub use rollcall_core::worker::{ClusterTopology, Ticket, ToCore};
+#[doc(hidden)]
+pub use rollcall_meta_core::auth::LoginLink;
 
 /// A message between two executors.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 //! Run it with `cargo run -p rollcall-client --example bolt_request -- 127.0.0.1:9600`.
 
 use rollcall_client::{Client, Error, Request, Settings};
-use rollcall_core::protocol::sofa::{SyncConfigRequest, sync_config_request};
+use rollcall_protocol::sofa::{SyncConfigRequest, sync_config_request};
 
 fn main() -> Result<(), Error> {
     let node = std::env::args().nth(1);

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rollcall_core::limits;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::tools::{grouped_name, namespace_name};
-use rollcall_core::protocol::nacos::{Instance, NacosService, ServiceSettings};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::tools::{grouped_name, namespace_name};
+use rollcall_protocol::nacos::{Instance, NacosService, ServiceSettings};
 use serde_json::Value;
 
 use super::Fallible;
@@ -23,7 +23,6 @@ use super::response::decode;
 use super::response::nacos::{NamespaceRow, OverviewRow, PushSwitch};
 use super::routes::NacosRoute;
 use super::tally::ItemKind;
-
 use clients::{ClientIndex, UNREAD_CLIENTS};
 use service::{ServiceOverview, TrackedService};
 

@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use rollcall_core::migration::mirror::ListedInstance;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::instance_text::InstanceAddress;
-use rollcall_core::protocol::nacos::Instance;
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::Instance;
 
 use super::catalog::label;
 

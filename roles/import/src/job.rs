@@ -9,7 +9,7 @@ use rollcall_base::output::{Output, WriteError};
 use rollcall_base::process::exit::Exit;
 use rollcall_core::limits;
 use rollcall_core::migration::ledger::{CopyMark, ImportLedger, STORAGE_GROUP, fingerprint};
-use rollcall_core::model::names::DataInfoId;
+use rollcall_protocol::model::names::DataInfoId;
 use serde_json::Value;
 
 use super::lock::locked;

@@ -1,7 +1,8 @@
 //! What makes a switch unsafe although both sides have the same data: logins, the pushes of Nacos, and Rollcall's health and limits.
 
 use rollcall_base::admin_api::cluster::ClusterView;
-use rollcall_core::{auth, limits};
+use rollcall_core::limits;
+use rollcall_meta_core::auth;
 
 use super::catalog::NacosCatalog;
 use super::job::ImportJob;

@@ -12,15 +12,16 @@ use rollcall_base::admin_api::instances::OverrideList;
 use rollcall_base::admin_client::escaped;
 use rollcall_core::limits;
 use rollcall_core::migration::ledger::CopyMark;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::DataInfoId;
 use serde_json::{Value, json};
 
 use super::Fallible;
 use super::catalog::{NacosCatalog, label};
 use super::job::ImportJob;
 use super::placeholders::read_list;
-use super::tally::{CopyOutcome, ItemKind::Offline};
+use super::tally::CopyOutcome;
+use super::tally::ItemKind::Offline;
 use super::target::service_query;
 
 pub(super) type ServiceAddress = (DataInfoId, InstanceAddress);

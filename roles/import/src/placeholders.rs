@@ -16,10 +16,10 @@ use rollcall_base::config::MaskedString;
 use rollcall_base::output::{report, warn};
 use rollcall_core::limits;
 use rollcall_core::migration::mirror::{ListedInstance, Mirror, MoveProgress, PlaceholderLease};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::Instance;
-use rollcall_core::protocol::nacos::placeholder::KEY;
 use rollcall_io::clock::Clock;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::Instance;
+use rollcall_protocol::nacos::placeholder::KEY;
 use serde_json::Value;
 
 use super::Fallible;

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use rollcall_base::output::{Output, report, warn};
 use rollcall_core::limits;
 use rollcall_core::migration::mirror::MoveProgress;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::instance_text::InstanceAddress;
-use rollcall_core::protocol::nacos::tools::namespace_name;
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::tools::namespace_name;
 use serde_json::{Value, json};
 
 use super::catalog::NacosCatalog;

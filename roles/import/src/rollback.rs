@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use rollcall_base::admin_api::instances::InstanceJson;
 use rollcall_base::admin_api::services::ServiceList;
 use rollcall_base::output::{Output, report, warn};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::instance_text::InstanceAddress;
-use rollcall_core::protocol::nacos::Instance;
-use rollcall_core::protocol::nacos::tools::namespace_name;
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::Instance;
+use rollcall_protocol::nacos::tools::namespace_name;
 use serde_json::json;
 
 use super::catalog::{CatalogReader, NacosCatalog};

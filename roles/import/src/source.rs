@@ -8,8 +8,8 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use rollcall_core::limits;
-use rollcall_core::protocol::http::parameters::decode_segment;
-use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
+use rollcall_protocol::http::parameters::decode_segment;
+use rollcall_protocol::nacos::PUBLIC_NAMESPACE;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -19,7 +19,6 @@ use super::response::nacos::{EntryVersion, NacosServerState, NamespaceRow, UsedN
 use super::routes::{NacosRoute, SourceApi, is_partial};
 use super::target::query;
 use super::{Fallible, ImportOptions, StatusError};
-
 use transport::SourceTransport;
 
 /// How long all tasks share one list of namespaces.

@@ -9,7 +9,7 @@ use rollcall_base::admin_api::backup::StoredValueList;
 use rollcall_base::admin_api::change::ChangeResponse;
 use rollcall_base::admin_client::{AdminClient, FailoverNodes, escaped};
 use rollcall_core::limits;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_protocol::model::names::DataInfoId;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 

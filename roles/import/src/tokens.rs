@@ -5,8 +5,8 @@ use std::time::Duration;
 use rollcall_base::admin_api::access::TokenAcceptance;
 use rollcall_base::config::MaskedString;
 use rollcall_core::limits;
-use rollcall_core::protocol::nacos::credentials::is_nacos_token;
 use rollcall_io::clock::Clock;
+use rollcall_protocol::nacos::credentials::is_nacos_token;
 
 use super::Fallible;
 use super::job::ImportJob;

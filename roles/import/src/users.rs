@@ -6,17 +6,18 @@ use std::time::Instant;
 use rollcall_base::admin_api::access::{ImportedKey, KeyDescription};
 use rollcall_base::admin_client::escaped;
 use rollcall_base::output::{report, warn};
-use rollcall_core::auth::AdminRole;
 use rollcall_core::limits;
 use rollcall_core::migration::ledger::CopyMark;
 use rollcall_core::migration::permissions::UserPatterns;
+use rollcall_meta_core::auth::AdminRole;
 use serde_json::{Value, json};
 
 use super::job::ImportJob;
 use super::response::decode;
 use super::response::nacos::{PermissionRow, RoleRow, RowPage, UserRow};
 use super::routes::NacosRoute;
-use super::tally::{CopyOutcome, ItemKind::User};
+use super::tally::CopyOutcome;
+use super::tally::ItemKind::User;
 use super::{Fallible, StatusError};
 
 const ADMIN_ROLE: &str = "ROLE_ADMIN";

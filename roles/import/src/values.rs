@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rollcall_core::limits;
-use rollcall_core::meta::namespaces;
 use rollcall_core::migration::ledger::{CopyMark, CopyStep};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::tools::namespace_name;
-use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
-use rollcall_core::protocol::nacos::{PersistentInstance, ServiceSettings};
+use rollcall_meta_core::namespaces;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::tools::namespace_name;
+use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
+use rollcall_protocol::nacos::{PersistentInstance, ServiceSettings};
 use serde_json::{Value, json};
 
 use super::Fallible;

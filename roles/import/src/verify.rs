@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use rollcall_base::admin_api::config_store::EntryPage;
 use rollcall_base::admin_client::escaped;
 use rollcall_base::output::Output;
-use rollcall_core::auth;
-use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
-use rollcall_core::protocol::nacos::placeholder;
+use rollcall_meta_core::auth;
+use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
+use rollcall_protocol::nacos::placeholder;
 use serde_json::json;
 
 use super::catalog::CatalogReader;

@@ -10,11 +10,11 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use rollcall_admin::QueryError;
 use rollcall_base::messages::{ControlResponse, MeshMessage, ToControl};
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::CoreId;
 use rollcall_core::worker::{CoreReport, Ticket, ToCore};
 use rollcall_io::clock::Clock;
 use rollcall_io::mesh::{Mesh, MeshAddress};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::CoreId;
 
 /// A core that does not reply within this time is reported as unresponsive.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);

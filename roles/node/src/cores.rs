@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rollcall_base::messages::MeshMessage;
 use rollcall_base::process::systemd;
-use rollcall_core::admission::AdmissionControl;
+use rollcall_cluster::admission::AdmissionControl;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::limits;
 use rollcall_io::executor::{self, CoreAssignment, RunningCore, Wakeup};

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use rollcall_base::auth::keys;
 use rollcall_base::config::{Config, JournalMode};
 use rollcall_base::data::recovery::Journals;
-use rollcall_core::cluster::link::Secret;
+use rollcall_cluster::link::Secret;
 use rollcall_core::data::journal::Durability;
-use rollcall_core::meta::MetaState;
 use rollcall_io::file::DataDirectory;
 use rollcall_meta::store::SettingsStore;
+use rollcall_meta_core::MetaState;
 
 use crate::error::StartError;
 use crate::{clock, login_setup, membership, release_check, time_scale};

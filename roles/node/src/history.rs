@@ -2,7 +2,7 @@
 
 use rollcall_base::config::Config;
 use rollcall_base::data::history::{HistoryOptions, HistoryStore};
-use rollcall_core::history::BlockPool;
+use rollcall_cluster::history::BlockPool;
 
 use crate::control;
 use crate::core_plan::CorePlan;

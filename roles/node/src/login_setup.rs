@@ -11,11 +11,11 @@ use rollcall_admin::{AdminNode, settings};
 use rollcall_base::auth::keys;
 use rollcall_base::auth::passwords::hash_password;
 use rollcall_base::config::{Config, LOGIN_ADVICE};
-use rollcall_core::auth::{ANONYMOUS, AccessKey, first_user, password_salt};
 use rollcall_core::gateway::stored::WriteStep;
-use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_io::executor::rt;
 use rollcall_meta::store::SettingsStore;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, first_user, password_salt};
+use rollcall_meta_core::{MetaCommand, MetaState};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 

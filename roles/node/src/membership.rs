@@ -34,17 +34,17 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use rollcall_base::config::{Config, NodeConfig};
-use rollcall_core::cluster::link::{Advertised, LinkPurpose, NodeIdentity, ProtocolRange, Roles};
-use rollcall_core::meta::MetaState;
-use rollcall_core::meta::bootstrap::BootstrapConfig;
-use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::meta::cluster_settings::ConfiguredSettings;
-use rollcall_core::meta::membership::{Membership, MembershipOptions};
+use rollcall_cluster::link::{Advertised, LinkPurpose, NodeIdentity, ProtocolRange, Roles};
 use rollcall_io::executor::{self, RunningCore};
 use rollcall_io::links::{LinkEndpoint, LinkInfo, LinkObserver, LinkService, Links, PeerListener};
 use rollcall_io::tls::LinkTls;
 use rollcall_meta::dialer::MetaDialer;
 use rollcall_meta::raft::{RaftFile, RaftHandle, RaftOptions, RaftTimings};
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::bootstrap::BootstrapConfig;
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_meta_core::cluster_settings::ConfiguredSettings;
+use rollcall_meta_core::membership::{Membership, MembershipOptions};
 
 use crate::engine_setup::Recovered;
 

@@ -8,11 +8,11 @@ use rollcall_admin::Role;
 use rollcall_base::config::{Config, Listen, ListenOrOff};
 use rollcall_base::host::memory_shares::MemoryShares;
 use rollcall_base::tls::NodeTls;
+use rollcall_cluster::admission::connections::{Admission, ConnectionLimits};
 use rollcall_core::limits;
 use rollcall_io::host::memory_bytes;
 use rollcall_io::http::{HandoffChannel, HttpCapacity, HttpLimits, HttpListener};
 use rollcall_io::listener::{self, BoundPort, ListenError};
-use rollcall_io::net::{Admission, ConnectionLimits};
 use rollcall_io::udp_server::UdpServerSockets;
 use rollcall_session::apis::{ApiListeners, HttpSources};
 

@@ -4,24 +4,23 @@
 //! The check runs until the node has joined its cluster once. A later restart never waits for it, and no
 //! stray node of an older release can prevent one.
 
-use std::fs;
-use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::{fs, io};
 
 use rollcall_base::auth::keys;
 use rollcall_base::config::Config;
 use rollcall_base::tls::NodeTls;
-use rollcall_core::cluster::link::{Advertised, NodeIdentity, OlderCluster, ProtocolRange};
-use rollcall_core::model::names::NodeId;
+use rollcall_cluster::link::{Advertised, NodeIdentity, OlderCluster, ProtocolRange};
 use rollcall_io::executor::rt;
 use rollcall_io::file::{DataDirectory, LockError, replace};
 use rollcall_io::host::random;
 use rollcall_io::links::{LinkEndpoint, identify_peers};
 use rollcall_io::signal::Signals;
 use rollcall_meta::raft::{RaftFile, last_state};
+use rollcall_protocol::model::names::NodeId;
 
 use super::membership::{ClusterMember, node_id};
 use crate::error::StartError;

@@ -13,13 +13,13 @@ use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::is_v1_path;
 use rollcall_base::messages::MeshMessage;
 use rollcall_base::tls::NodeTls;
-use rollcall_core::meta::MetaState;
-use rollcall_core::support::budget::MemoryBudget;
 use rollcall_io::executor::{RunningCore, Wakeup, rt};
 use rollcall_io::http::{HandoffChannel, HttpListener, HttpServer};
 use rollcall_io::mesh::Mesh;
 use rollcall_io::signal;
 use rollcall_meta::store::SettingsStore;
+use rollcall_meta_core::MetaState;
+use rollcall_protocol::support::budget::MemoryBudget;
 
 use crate::admin_settings::AdminSettings;
 use crate::control::{self, Control};

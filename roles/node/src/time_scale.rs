@@ -1,10 +1,10 @@
 //! The scale of `lastRefTime` that a node starts with, and the notice about the legacy scale.
 
 use rollcall_base::config::Config;
-use rollcall_core::meta::{MetaState, time_scale};
-use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_io::file::DataDirectory;
 use rollcall_meta::store::SettingsStore;
+use rollcall_meta_core::{MetaState, time_scale};
+use rollcall_protocol::nacos::ref_time::TimeScale;
 
 const LEGACY_NOTICE: &str = "Nacos clients get lastRefTime on the legacy scale, so they cannot move to a Nacos server without a restart; run `rollcall last-ref-time milliseconds`, then restart them";
 

@@ -11,18 +11,19 @@ use std::time::Duration;
 
 use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::http::access::AccessPolicy;
-use rollcall_core::admission::AdmissionCounts;
+use rollcall_cluster::admission::AdmissionCounts;
+use rollcall_cluster::admission::connections::Admission;
+use rollcall_cluster::stats::Stats;
 use rollcall_core::gateway::probes::ProbeNetworks;
 use rollcall_core::limits;
-use rollcall_core::model::names::{CoreId, Name};
-use rollcall_core::protocol::nacos::{ContextPath, Visibility};
 use rollcall_core::session::WriteEpoch;
-use rollcall_core::stats::Stats;
-use rollcall_core::support::tables::Seed;
-use rollcall_core::support::transfer_memory::TransferMemory;
 use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::http::HttpServer;
-use rollcall_io::net::{Admission, NetOptions, TransportKind};
+use rollcall_io::net::{NetOptions, TransportKind};
+use rollcall_protocol::model::names::{CoreId, Name};
+use rollcall_protocol::nacos::{ContextPath, Visibility};
+use rollcall_protocol::support::tables::Seed;
+use rollcall_protocol::support::transfer_memory::TransferMemory;
 
 use super::gateway::{Gateway, GatewayOptions, SharedAdmission, StoredInstances};
 use super::http::HttpApi;

@@ -10,31 +10,30 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use rollcall_base::log::change_trace::ChangeTracer;
-use rollcall_core::admission::{RequestSource, WorkClass};
+use rollcall_cluster::admission::{RequestSource, WorkClass};
+use rollcall_cluster::stats::Stats;
 use rollcall_core::engine::{ClientEffect, Engine};
-use rollcall_core::gateway::{Protocol, RefusalKind};
-use rollcall_core::model::names::{ConnectId, Interner, Name};
-use rollcall_core::protocol::bolt::{
-    self, Consequence, Decoded, Frame, FrameError, Kind, Measured, Status,
-};
-use rollcall_core::protocol::sofa::{
-    self, Acknowledgement, Glance, MessageError, register_response, server_exception,
-};
+use rollcall_core::gateway::Protocol;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ReplyTo;
 use rollcall_core::session::{Event, RefusedRegistration};
-use rollcall_core::stats::Stats;
 use rollcall_core::virtual_connections::ConnectionChange;
 use rollcall_io::clock::Clock;
-use rollcall_io::net::{
-    CloseReason, Flow, FrameLen, FrameService, Framing, Net, Outgoing, SocketEndedBy,
-};
+use rollcall_io::net::{Flow, FrameLen, FrameService, Framing, Net, Outgoing};
 use rollcall_io::tls::PeerCertificate;
+use rollcall_protocol::bolt::{
+    self, Consequence, Decoded, Frame, FrameError, Kind, Measured, Status,
+};
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
+use rollcall_protocol::model::names::{ConnectId, Interner, Name};
+use rollcall_protocol::refusal::RefusalKind;
+use rollcall_protocol::sofa::{
+    self, Acknowledgement, Glance, MessageError, register_response, server_exception,
+};
 
 use crate::connections::ConnectionListener;
 use crate::gateway::SharedAdmission;
 use crate::permissions::BoltPermissions;
-
 use admission::FrameOrigin;
 use cancel::CancelPolicy;
 use trace::{CallTracer, TracedRequest};
@@ -451,14 +450,14 @@ mod tests {
     use std::cell::RefCell;
     use std::rc::Rc;
 
-    use rollcall_core::admission::AdmissionControl;
+    use rollcall_cluster::admission::AdmissionControl;
     use rollcall_core::data::Data;
     use rollcall_core::data::journal::Journal;
     use rollcall_core::engine::EngineOptions;
-    use rollcall_core::model::names::{CoreId, DEFAULT_ZONE, NodeCore, NodeId};
-    use rollcall_core::model::version::DatumVersion;
     use rollcall_core::session::{Session, SessionIdentity, SessionOptions};
-    use rollcall_core::support::tables::Seed;
+    use rollcall_protocol::model::names::{CoreId, DEFAULT_ZONE, NodeCore, NodeId};
+    use rollcall_protocol::model::version::DatumVersion;
+    use rollcall_protocol::support::tables::Seed;
 
     use super::*;
 

@@ -7,8 +7,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rollcall_core::model::names::{ConnectId, CoreId};
-use rollcall_io::net::{CloseReason, SocketEndedBy};
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
+use rollcall_protocol::model::names::{ConnectId, CoreId};
 
 /// Observes the client connections of one core: once when each opens, once when it ends.
 pub trait ConnectionListener {

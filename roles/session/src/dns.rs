@@ -13,23 +13,24 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_base::config::Config;
-use rollcall_core::auth::Permission;
+use rollcall_cluster::stats::Stats;
 use rollcall_core::gateway::dns::{
     self, DnsAccess, DnsClient, DnsControls, DnsServer, SubscriptionChange,
 };
-use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
-use rollcall_core::machine::{Instant, earliest};
-use rollcall_core::meta::MetaState;
-use rollcall_core::model::names::{DataInfoId, RegisterId};
-use rollcall_core::model::traffic::ClientTraffic;
-use rollcall_core::stats::Stats;
-use rollcall_core::support::tables::Seed;
+use rollcall_core::gateway::{Caller, Grant, Protocol};
 use rollcall_core::virtual_connections::ClientKind;
 use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::udp_server::{
     RequestSource, TcpEndpoints, TcpFallback, TcpRequestHandler, UdpServer, UdpServerSockets,
 };
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::machine::{Instant, earliest};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::traffic::ClientTraffic;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::tables::Seed;
 
 use crate::gateway::{Endpoints, Gateway, ListSink, ListUpdate, ListWatcher};
 

@@ -17,16 +17,10 @@ use std::time::Duration;
 
 use rollcall_base::admin_client::AdminClient;
 use rollcall_base::config::Advertise;
-use rollcall_core::client::{
+use rollcall_client_core::{
     ClientIdentity, ClientMachine, PUSH_BYTES_MAX, RegistrationKey, ServerEvent,
 };
-use rollcall_core::cluster::link::Backoff;
 use rollcall_core::limits;
-use rollcall_core::machine::Now;
-use rollcall_core::meta::centers::{Center, is_discovery, uses_tls};
-use rollcall_core::model::names::{DEFAULT_ZONE, DataInfoId, Name, Scope};
-use rollcall_core::protocol::bolt::{self, Decoded};
-use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::CenterList;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{WakeHandle, rt};
@@ -34,6 +28,12 @@ use rollcall_io::host::random;
 use rollcall_io::log_limit::LogLimiter;
 use rollcall_io::tcp_client::OutboundConnection;
 use rollcall_io::tls::TlsClientFiles;
+use rollcall_meta_core::centers::{Center, is_discovery, uses_tls};
+use rollcall_protocol::bolt::{self, Decoded};
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::names::{DEFAULT_ZONE, DataInfoId, Name, Scope};
+use rollcall_protocol::sofa::Boxes;
+use rollcall_protocol::support::backoff::Backoff;
 
 /// The largest receive buffer that is retained between lists.
 const BUFFER_RETAINED_BYTES: usize = 256 << 10;

@@ -37,17 +37,17 @@ use hyper::{Method, StatusCode};
 use rollcall_base::config::redaction::redact_echo;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::{history, reply};
-use rollcall_core::admission::WorkClass;
-use rollcall_core::auth::Permission;
-use rollcall_core::gateway::{Caller, Grant, Protocol, RefusalKind};
+use rollcall_cluster::admission::WorkClass;
+use rollcall_core::gateway::{Caller, Grant, Protocol};
 use rollcall_core::limits;
-use rollcall_core::protocol::nacos::NacosService;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::nacos::NacosService;
+use rollcall_protocol::refusal::RefusalKind;
 use serde_json::json;
 
 use crate::gateway::{Gateway, HttpError, HttpWork};
-
 use lists::ListResponder;
 use query::V1Query;
 use routes::V1Route;

@@ -17,17 +17,17 @@ use rollcall_base::admin_client::port_hint::PortHint;
 use rollcall_base::config::redaction::redact_url;
 use rollcall_base::http::browser::{is_from_browser, may_be_from_page};
 use rollcall_base::http::{is_v1_path, powershell, reply};
-use rollcall_core::admission::OVERLOADED;
+use rollcall_cluster::admission::OVERLOADED;
 use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
-use rollcall_core::protocol::http::ParameterError;
-use rollcall_core::protocol::nacos::{ContextPath, Form, context_path};
-use rollcall_core::support::transfer_memory::TransferMemory;
 use rollcall_io::http::{
     Admitted, HandoffChannel, Http2Connection, HttpBody, HttpCapacity, HttpListener, HttpRefusal,
     HttpRequest, HttpResponse, HttpServer, HttpService, LongQuery, OverTls, Preparation,
     QueuedRequest, RequestHead, Urgency,
 };
+use rollcall_protocol::http::ParameterError;
+use rollcall_protocol::nacos::{ContextPath, Form, context_path};
+use rollcall_protocol::support::transfer_memory::TransferMemory;
 
 use super::gateway::{Gateway, HttpError, off_core};
 use super::http::{self, HttpApi, V1Call};

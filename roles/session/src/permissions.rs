@@ -7,19 +7,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_base::auth::node_guard::NodeGuard;
-use rollcall_core::auth::ANONYMOUS;
-use rollcall_core::gateway::{
-    BoltPrincipals, ConnectionIdentity, Credential, Guard, Principal, Refusal,
-};
-use rollcall_core::history::Cause;
+use rollcall_cluster::history::Cause;
+use rollcall_core::gateway::{BoltPrincipals, ConnectionIdentity, Credential, Guard, Principal};
 use rollcall_core::limits;
-use rollcall_core::model::names::{ConnectId, RegisterId, RegistrationOwner, Uuid};
-use rollcall_core::protocol::bolt::Frame;
-use rollcall_core::protocol::sofa::Credentials;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_core::session::response::{ClientResponse, ReplyTo};
 use rollcall_core::session::{RefusalReason, Session};
 use rollcall_io::clock::Clock;
+use rollcall_meta_core::auth::ANONYMOUS;
+use rollcall_protocol::bolt::Frame;
+use rollcall_protocol::model::names::{ConnectId, RegisterId, RegistrationOwner, Uuid};
+use rollcall_protocol::refusal::Refusal;
+use rollcall_protocol::sofa::Credentials;
 
 /// The guard that all front ends of one core share.
 pub(crate) type SharedGuard = Rc<RefCell<Guard>>;
@@ -313,9 +312,9 @@ impl BoltClient {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::model::lifetime::Lifetime;
-    use rollcall_core::model::names::{CoreId, DataInfoId};
     use rollcall_core::session::response::RegistrationKind;
+    use rollcall_protocol::model::lifetime::Lifetime;
+    use rollcall_protocol::model::names::{CoreId, DataInfoId};
 
     use super::*;
 

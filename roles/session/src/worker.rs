@@ -16,10 +16,8 @@ use std::rc::Rc;
 
 use rollcall_base::data::history::HistoryStore;
 use rollcall_base::messages::{MeshMessage, ToControl};
-use rollcall_core::history::Recorder;
+use rollcall_cluster::history::Recorder;
 use rollcall_core::limits;
-use rollcall_core::machine::{Instant, Now, earliest};
-use rollcall_core::model::names::CoreId;
 use rollcall_core::worker::{Turn, TurnKind, WorkerMachine, WorkerOptions};
 use rollcall_io::clock::{Clock, CoreClock, Tick};
 use rollcall_io::cpu_wait::CpuWaitMeter;
@@ -28,6 +26,8 @@ use rollcall_io::file::AsyncDirectory;
 use rollcall_io::links::PeerMessenger;
 use rollcall_io::mesh::{Mesh, MeshAddress};
 use rollcall_io::net::Net;
+use rollcall_protocol::machine::{Instant, Now, earliest};
+use rollcall_protocol::model::names::CoreId;
 
 use crate::apis::ClientApis;
 use crate::bolt::{Bolt, ClientHandler};

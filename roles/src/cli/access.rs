@@ -8,14 +8,14 @@ use std::path::Path;
 use rollcall_base::admin_api::access::{AcceptedTokens, KeyDescription, KeyPreview};
 use rollcall_base::config::password_text::likely_mistakes;
 use rollcall_base::http::time::utc;
-use rollcall_core::encoding::saved_text;
+use rollcall_base::output::{Output, warn};
+use rollcall_protocol::encoding::saved_text;
 use serde_json::json;
 
 use crate::cli::admin_commands::{add_key_path, escaped, key_lines};
 use crate::cli::args::{KeyPermissions, PeriodEnd};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
-use crate::cli::output::{Output, warn};
 
 /// More than any password or signing key, so the node refuses what is cut off here.
 const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;

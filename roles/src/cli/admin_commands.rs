@@ -8,14 +8,15 @@ use rollcall_base::admin_api::access::KeyDescription;
 use rollcall_base::admin_api::change::ChangeResponse;
 use rollcall_base::admin_api::cluster::Recovery;
 use rollcall_base::admin_api::settings::TimeScaleSetting;
+use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::output::{Output, warn};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::cli::args::{KeyPermissions, TimeScale};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
-use crate::cli::output::{Output, warn};
-use crate::cli::status::{self, ClusterStatus, StatusError};
+use crate::cli::status::{self, ClusterStatus};
 
 pub(crate) use rollcall_base::admin_client::escaped;
 

@@ -26,7 +26,7 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use rollcall_base::config::{HTTP_VARIABLE, units};
-use rollcall_core::auth::AdminRole;
+use rollcall_meta_core::auth::AdminRole;
 
 use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;

@@ -10,12 +10,14 @@ use std::path::Path;
 use rollcall_admin::api::backup::hides_hash;
 use rollcall_admin::config_store::record::ConfigRecord;
 use rollcall_base::admin_api::import_report::ImportAction;
-use rollcall_core::auth::{ANONYMOUS, AccessKey};
-use rollcall_core::encoding::saved_text;
+use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::output::{Output, warn};
 use rollcall_core::limits;
-use rollcall_core::meta::overrides::is_override_id;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::PersistentInstance;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey};
+use rollcall_meta_core::overrides::is_override_id;
+use rollcall_protocol::encoding::saved_text;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::PersistentInstance;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -23,9 +25,7 @@ use crate::cli::args::{OnConflict, RestoreArgs};
 use crate::cli::client::CommandClient;
 use crate::cli::config_store::{gray, upload};
 use crate::cli::error::Error;
-use crate::cli::output::{Output, warn};
 use crate::cli::output_file::{self, Readers};
-use crate::cli::status::StatusError;
 use file::{BackupFile, OMITTED, Sections, VALUES};
 
 /// The path for backing up and restoring the operator settings.

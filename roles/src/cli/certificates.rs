@@ -5,9 +5,8 @@
 
 mod ledger;
 
-use std::fs;
-use std::io;
 use std::path::PathBuf;
+use std::{fs, io};
 
 use clap::ValueEnum;
 use rcgen::{
@@ -15,14 +14,14 @@ use rcgen::{
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, RevokedCertParams, SerialNumber,
 };
+use rollcall_base::output::{Output, warn};
 use rollcall_base::text::near_matches;
 use rollcall_base::text::printable::printable;
-use rollcall_core::encoding::pem;
 use rollcall_io::clock::Clock;
 use rollcall_io::tls::{IssuedCertificate, organization};
+use rollcall_protocol::encoding::pem;
 use time::{Duration, OffsetDateTime};
 
-use crate::cli::output::{Output, warn};
 use crate::cli::output_file::{Readers, replace};
 use ledger::Ledger;
 

@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use rollcall_base::config::Config;
+use rollcall_base::output::{Output, report, warn};
+use rollcall_node::{StartError, preflight};
 
 use crate::cli::args::Flags;
 use crate::cli::connect;
 use crate::cli::error::Error;
-use crate::cli::output::{Output, report, warn};
 use crate::cli::service_unit::{INSTALLED_FILE, ServiceUnit};
-use crate::node::{StartError, preflight};
 
 /// The settings as TOML or JSON. Unless `is_strict`, what depends on this host or user is only a
 /// warning, so that the configuration of another host can be checked.

@@ -3,12 +3,10 @@
 use std::borrow::{Borrow, BorrowMut};
 use std::ops::{Deref, DerefMut};
 
-use rollcall_base::admin_client::{AdminClient, AdminResponse};
+use rollcall_base::admin_client::{AdminClient, AdminResponse, Error as StatusError};
 use rollcall_base::config::Config;
+use rollcall_base::output::warn;
 use rollcall_io::tls::TlsClientFiles;
-
-use crate::cli::output::warn;
-use crate::cli::status::StatusError;
 
 /// An [`AdminClient`] with the operations of the command line.
 #[derive(Clone, Debug)]

@@ -6,11 +6,10 @@
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
-use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use clap::Command;
 use clap_complete::Shell;
@@ -19,14 +18,14 @@ use clap_complete::env::{Elvish, EnvCompleter, Fish, Powershell, Zsh};
 use rollcall_admin::config_store::record::DEFAULT_GROUP;
 use rollcall_base::admin_api::access::KeyDescription;
 use rollcall_base::admin_api::settings::CenterList;
+use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::config::{Config, HTTP_VARIABLE};
-use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
+use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
 
 use crate::cli::args::{ServiceName, help};
 use crate::cli::client::CommandClient;
 use crate::cli::connect::{self, Listener};
-use crate::cli::status::{self, StatusError};
-use crate::cli::{config_store, instance};
+use crate::cli::{config_store, instance, status};
 
 /// The environment variable that names the shell requesting a completion.
 pub const VARIABLE: &str = "ROLLCALL_COMPLETE";

@@ -16,10 +16,12 @@ use rollcall_admin::config_store::gray::NO_SUCH_GRAY;
 use rollcall_admin::config_store::{NO_SUCH_ENTRY, NO_SUCH_VERSION, record};
 use rollcall_admin::console::figures;
 use rollcall_base::admin_api::config_store::{EntryDescription, EntryPage, EntryWrite};
-use rollcall_core::encoding::saved_text::{self, BYTE_ORDER_MARK};
+use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::output::{Output, warn};
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigKey, DEFAULT_NAMESPACE, GrayRule};
 use rollcall_io::clock::Clock;
+use rollcall_meta_core::config_store::{ConfigKey, DEFAULT_NAMESPACE, GrayRule};
+use rollcall_protocol::encoding::saved_text::{self, BYTE_ORDER_MARK};
 use serde_json::{Value, json};
 
 use crate::cli::admin_commands::escaped;
@@ -27,8 +29,6 @@ use crate::cli::args::{ConfigsCommand, EntryArgs, ListArgs, SetArgs};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::no_match::ScopedName;
-use crate::cli::output::{Output, warn};
-use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
 /// The name that stands for standard input.

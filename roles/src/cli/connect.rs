@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use rollcall_base::admin_client::HTTPS;
 use rollcall_base::config::{Config, ConfigError, ConfigErrors, TlsMode};
-use rollcall_core::encoding::saved_text::{trim, unquote};
+use rollcall_base::output::{report, warn};
+use rollcall_protocol::encoding::saved_text::{trim, unquote};
 
 use crate::cli::args::Flags;
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::ignored_flags;
-use crate::cli::output::{report, warn};
 use crate::cli::service_unit::{INSTALLED_FILE, ServiceUnit};
 
 /// The port of a host that is given without one. The session HTTP port serves every command.

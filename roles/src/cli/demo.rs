@@ -14,7 +14,9 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::config::Config;
+use rollcall_base::output::Output;
 use rollcall_io::signal;
 
 use crate::cli::admin_commands::escaped;
@@ -22,8 +24,6 @@ use crate::cli::args::Flags;
 use crate::cli::client::CommandClient;
 use crate::cli::connect;
 use crate::cli::error::Error;
-use crate::cli::output::Output;
-use crate::cli::status::StatusError;
 use processes::{DemoNodes, Process, rollcall};
 
 const SERVICES: [&str; 3] = ["com.example.Orders", "com.example.Payments", "com.example.Search"];

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::output::{Output, warn};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -11,8 +13,6 @@ use crate::cli::args::{ClientSelectionArgs, EmergencyCommand, Flags};
 use crate::cli::client::CommandClient;
 use crate::cli::connect::{Listener, open};
 use crate::cli::error::Error;
-use crate::cli::output::{Output, warn};
-use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
 /// Without `persistence`, the session port would change only the current connections.

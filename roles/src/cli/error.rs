@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
+use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::config::ConfigErrors;
 use rollcall_base::host::HostError;
+use rollcall_base::output::WriteError;
+use rollcall_node::StartError;
 
 use crate::cli::certificates::CertificateError;
 use crate::cli::journal::JournalError;
-use crate::cli::output::WriteError;
-use crate::cli::status::StatusError;
-use crate::node::StartError;
 #[doc(hidden)]
 pub use rollcall_base::process::exit::Exit;
 

@@ -1,16 +1,16 @@
 //! `rollcall history`: prints when instances joined and left lists, and why.
 
 use rollcall_base::admin_api::history::{ChangeHistory, InstanceChange};
+use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::output::{Output, warn};
 use rollcall_base::text::near_matches;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_protocol::model::names::DataInfoId;
 
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::HistoryArgs;
 use crate::cli::client::CommandClient;
 use crate::cli::instance::{Routes, request};
 use crate::cli::no_match::{ScopedName, first_hint};
-use crate::cli::output::{Output, warn};
-use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
 impl HistoryArgs {

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
+use rollcall_base::output::warn;
+
 use crate::cli::args::{Command, Flags};
-use crate::cli::output::warn;
 
 /// Checks a command that neither runs a node nor contacts one.
 pub fn check_local(command: &Command, flags: &Flags) {

@@ -7,16 +7,16 @@ use rollcall_admin::console::figures;
 use rollcall_base::admin_api::services::{
     ClientList, ConnectedClient, RegistrationList, ServiceEntry, ServiceList,
 };
-use rollcall_core::model::names::DataInfoId;
+use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::output::{Output, warn};
 use rollcall_core::query::contains_ignoring_case;
+use rollcall_protocol::model::names::DataInfoId;
 use serde_json::json;
 
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::{ScopeArgs, ServiceListArgs, ServiceName};
 use crate::cli::client::CommandClient;
 use crate::cli::no_match::{ScopedName, first_hint};
-use crate::cli::output::{Output, warn};
-use crate::cli::status::StatusError;
 use crate::cli::table::table;
 use registrations::RegistrationRows;
 

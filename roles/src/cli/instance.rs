@@ -8,18 +8,17 @@ use std::collections::BTreeMap;
 use rollcall_base::admin_api::instances::{
     InstanceJson, InstanceList, InstanceOverride, OverrideList,
 };
-use rollcall_base::admin_client::AdminResponse;
+use rollcall_base::admin_client::{AdminResponse, Error as StatusError};
+use rollcall_base::output::{Output, warn};
 use rollcall_base::text::near_matches;
-use rollcall_core::meta::overrides::OverrideRefusal;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_meta_core::overrides::OverrideRefusal;
+use rollcall_protocol::model::names::DataInfoId;
 use serde_json::{Value, json};
 
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::{InstanceArgs, InstanceCommand, OverrideArgs, ScopeArgs, ServiceName};
 use crate::cli::client::CommandClient;
 use crate::cli::no_match::{ScopedName, first_hint};
-use crate::cli::output::{Output, warn};
-use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
 /// How an admin port that does not serve `/v1` begins its 404. Any other 404 is about the instance.

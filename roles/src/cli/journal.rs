@@ -11,7 +11,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use rollcall_base::data::recovery::{self, CURRENT, JOURNAL};
-use rollcall_core::data::journal::JournalFile;
 use rollcall_core::data::journal::manifest::{CurrentGeneration, Manifest, ManifestError};
 use rollcall_core::data::journal::record::{JournalEntry, Record};
 use rollcall_core::data::journal::replay::{Replay, Replayed};
@@ -19,11 +18,12 @@ use rollcall_core::data::journal::segment::{
     ExpectedSegment, Scanned, Scanner, SegmentHeader, SegmentWriter, Tail,
 };
 use rollcall_core::limits::JOURNAL_SLICE_BYTES;
-use rollcall_core::model::names::Interner;
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::support::tables::Seed;
 use rollcall_io::file::{DiskError, JournalFolder, read_if_exists};
 use rollcall_io::host;
+use rollcall_protocol::model::disk::JournalFile;
+use rollcall_protocol::model::names::Interner;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::tables::Seed;
 
 /// The number of attempts to read a shard that a node is compacting. A read is faster than the
 /// writes that trigger a compaction, so few are needed.

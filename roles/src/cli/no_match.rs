@@ -11,7 +11,7 @@ use std::time::Duration;
 use rollcall_base::admin_api::config_store::EntryPage;
 use rollcall_base::admin_api::services::{RegistrationList, ServiceList};
 use rollcall_base::text::near_matches::{Likeness, among, hint};
-use rollcall_core::model::names::DataInfoId;
+use rollcall_protocol::model::names::DataInfoId;
 use serde::de::DeserializeOwned;
 
 use crate::cli::admin_commands::escaped;

@@ -5,13 +5,12 @@ mod subscribe;
 
 use std::time::Duration;
 
-use rollcall_base::admin_client::FailoverNodes;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_base::admin_client::{Error as StatusError, FailoverNodes};
+use rollcall_protocol::model::names::DataInfoId;
 
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::ServiceName;
 use crate::cli::client::CommandClient;
-use crate::cli::status::StatusError;
 
 pub use publish::publish;
 pub use subscribe::subscribe;

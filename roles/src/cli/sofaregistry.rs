@@ -9,23 +9,23 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
+use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::config::Advertise;
 use rollcall_base::http::params;
-use rollcall_core::client::{
+use rollcall_base::output::{Output, report, warn};
+use rollcall_client_core::{
     ClientIdentity, ClientMachine, PUSH_BYTES_MAX, RegistrationKey, ServerEvent,
 };
-use rollcall_core::meta::Blacklist;
-use rollcall_core::model::names::{DEFAULT_ZONE, DataInfoId};
-use rollcall_core::protocol::bolt::{self, Decoded};
-use rollcall_core::protocol::sofa::Boxes;
 use rollcall_io::clock::Clock;
 use rollcall_io::host::random;
+use rollcall_meta_core::Blacklist;
+use rollcall_protocol::bolt::{self, Decoded};
+use rollcall_protocol::model::names::{DEFAULT_ZONE, DataInfoId};
+use rollcall_protocol::sofa::Boxes;
 use serde_json::{Value, json};
 
 use crate::cli::admin_commands::escaped;
 use crate::cli::client::CommandClient;
-use crate::cli::output::{Output, report, warn};
-use crate::cli::status::StatusError;
 
 /// The HTTP port of a session server.
 const HTTP_PORT: u16 = 9603;

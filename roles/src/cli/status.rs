@@ -5,10 +5,10 @@ use std::ops::Deref;
 use rollcall_base::admin_api::cluster::{
     ClusterView, NodeCounts, NodeSlots, NodeStatus, RaftView, SlotTotals,
 };
+use rollcall_base::output::Output;
 use rollcall_base::process::release::Release;
 
 use crate::cli::client::CommandClient;
-use crate::cli::output::Output;
 use crate::cli::table::table;
 
 pub use rollcall_base::admin_client::Error as StatusError;

@@ -1,8 +1,7 @@
 //! Text tables for command output.
 
+use rollcall_base::output::Output;
 use rollcall_base::text::printable::printable;
-
-use crate::cli::output::Output;
 
 /// A longer cell is printed whole but does not widen its column. Clients choose these texts, and `format!` panics on a width above 65,535.
 const ALIGNED_CHARS_MAX: usize = 1_000;

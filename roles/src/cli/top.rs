@@ -14,12 +14,11 @@ use std::time::{Duration, Instant};
 
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
+use rollcall_base::admin_client::Error as StatusError;
 use rollcall_io::signal;
 
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
-use crate::cli::status::StatusError;
-
 use sample::TopSample;
 use view::{TopOptions, TopView};
 

@@ -1,6 +1,6 @@
 //! A renamed key works under both of its names.
 
-use rollcall::config::{Config, RawSettings, environment_variable};
+use rollcall_base::config::{Config, RawSettings, environment_variable};
 
 use super::parse;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use rollcall::config::{Config, ConfigErrors};
+use rollcall_base::config::{Config, ConfigErrors};
 
 use super::{parse, variable};
 

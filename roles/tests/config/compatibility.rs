@@ -1,6 +1,6 @@
 //! Configurations without `[access] open`, with the deprecated admin key, or on the default port of another listener.
 
-use rollcall::config::{Config, ListenOrOff, Port};
+use rollcall_base::config::{Config, ListenOrOff, Port};
 
 use super::parse;
 

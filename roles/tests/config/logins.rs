@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use rollcall::config::{Config, ConfigErrors, environment_variable};
+use rollcall_base::config::{Config, ConfigErrors, environment_variable};
 
 use super::{parse, variable};
 

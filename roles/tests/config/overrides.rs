@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use rollcall::config::{Config, FlagValue, RawSettings};
+use rollcall_base::config::{Config, FlagValue, RawSettings};
 
 use super::variable;
 

@@ -1,6 +1,6 @@
 //! With the variables of the container image, the list of meta nodes and the secret are enough for a cluster.
 
-use rollcall::config::{Config, ConfigErrors};
+use rollcall_base::config::{Config, ConfigErrors};
 
 use super::variable;
 

@@ -1,6 +1,6 @@
 //! No client can remove or replace the registration of another key.
 
-use rollcall_core::model::names::{RegisterId, RegistrationOwner};
+use rollcall_protocol::model::names::{RegisterId, RegistrationOwner};
 use rollcall_tests::access::Key;
 use rollcall_tests::{Options, Registration, Rollcall, eventually, http};
 use serde_json::json;

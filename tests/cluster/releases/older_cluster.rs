@@ -1,18 +1,17 @@
 //! A node refuses a cluster that is older than 0.7.0, but a stray node of such a release stops nothing.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::thread;
 use std::time::SystemTime;
+use std::{fs, thread};
 
-use rollcall_core::cluster::link::{
+use rollcall_cluster::link::{
     Advertised, DialTarget, Handshake, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles,
     Secret,
 };
-use rollcall_core::model::names::NodeId;
+use rollcall_protocol::model::names::NodeId;
 use rollcall_tests::cluster::{SECRET, restart_all};
 use rollcall_tests::program::{Addresses, wait};
 use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, eventually, wait_for};

@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use rollcall_core::admission::OVERLOADED;
+use rollcall_cluster::admission::OVERLOADED;
 
 /// Nearly as many calls as a gRPC client may have open.
 const OPEN_REQUESTS_MAX: usize = 120;

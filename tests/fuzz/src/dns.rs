@@ -5,16 +5,16 @@ use std::net::SocketAddr;
 
 use hickory_proto::op::{Message, ResponseCode};
 use rollcall_core::gateway::dns::{DnsClient, DnsOptions, DnsServer};
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::dns::names::service_name;
-use rollcall_core::protocol::dns::search::NameMatcher;
-use rollcall_core::protocol::dns::target::DnsTarget;
-use rollcall_core::protocol::dns::{Name, NetworkZones};
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::dns::names::service_name;
+use rollcall_protocol::dns::search::NameMatcher;
+use rollcall_protocol::dns::target::DnsTarget;
+use rollcall_protocol::dns::{Name, NetworkZones};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::tables::Seed;
 
 const HEADER_BYTES: usize = 12;
 /// The data id, group and number of providers of each service.

@@ -1,10 +1,10 @@
 //! The properties of the parser for queries and forms, and of the Nacos requests that it feeds.
 
 use rollcall_core::limits::HTTP_PARAMETERS_MAX;
-use rollcall_core::protocol::http::Parameters;
-use rollcall_core::protocol::nacos::form::NacosHeartbeat;
-use rollcall_core::protocol::nacos::tools::{NacosPage, NamePattern, ToolApi};
-use rollcall_core::protocol::nacos::{Form, Instance, NacosService};
+use rollcall_protocol::http::Parameters;
+use rollcall_protocol::nacos::form::NacosHeartbeat;
+use rollcall_protocol::nacos::tools::{NacosPage, NamePattern, ToolApi};
+use rollcall_protocol::nacos::{Form, Instance, NacosService};
 
 /// Parses the bytes as request parameters, and as a string published by another client.
 pub fn nacos_form(bytes: &[u8]) {

@@ -1,7 +1,7 @@
 //! Properties of the HPACK decoder, checked against an encoder that shares no code with it.
 
-use rollcall_core::protocol::grpc::Http2Error;
-use rollcall_core::protocol::grpc::hpack::{HpackDecoder, HpackField};
+use rollcall_protocol::grpc::Http2Error;
+use rollcall_protocol::grpc::hpack::{HpackDecoder, HpackField};
 
 use super::choices::Choices;
 

@@ -6,7 +6,7 @@ mod server;
 
 use std::time::Duration;
 
-use rollcall_core::protocol::grpc::Http2Error;
+use rollcall_protocol::grpc::Http2Error;
 
 use super::choices::Choices;
 pub use conversation::valid_conversation;

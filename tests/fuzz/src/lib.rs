@@ -8,7 +8,7 @@ pub mod hpack;
 pub mod http2;
 pub mod sql;
 
-use rollcall_core::cluster::link::{
+use rollcall_cluster::link::{
     Advertised, DialTarget, Handshake, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles,
     Secret,
 };
@@ -16,18 +16,18 @@ use rollcall_core::data::journal::record::{self, BatchEncoder, JournalEntry, Rec
 use rollcall_core::data::journal::segment::{
     ExpectedSegment, Scanned, Scanner, SegmentHeader, SegmentWriter,
 };
-use rollcall_core::encoding::hessian::Value;
-use rollcall_core::model::names::{DataInfoId, Interner, NodeId};
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::bolt::{self, Decoded, Head};
-use rollcall_core::protocol::nacos::request::{NacosCall, NacosStreamMessage};
-use rollcall_core::protocol::nacos::{Instance, datagram, request};
-use rollcall_core::protocol::sofa::{
+use rollcall_protocol::bolt::{self, Decoded, Head};
+use rollcall_protocol::encoding::hessian::Value;
+use rollcall_protocol::model::names::{DataInfoId, Interner, NodeId};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::request::{self, NacosCall, NacosStreamMessage};
+use rollcall_protocol::nacos::{Instance, datagram};
+use rollcall_protocol::sofa::{
     PublisherRegister, PushResult, ReceivedConfigData, ReceivedData, RegisterResponse, Request,
     SyncConfigResponse, acknowledgement, cancel_address_request, configurator_register,
     publisher_register, subscriber_register, sync_config_request,
 };
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::support::tables::Seed;
 
 pub use dns::dns_question;
 pub use form::nacos_form;

@@ -1,6 +1,6 @@
 //! The SQL reader: no input causes a panic, and rows are read back however they are written.
 
-use rollcall_core::meta::config_store::dump::{self, DumpError, NacosDump};
+use rollcall_meta_core::config_store::dump::{self, DumpError, NacosDump};
 
 use super::choices::Choices;
 

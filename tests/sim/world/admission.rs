@@ -1,9 +1,9 @@
 //! Passes the requests of all clients through the production admission control, as the front ends do.
 
-use rollcall_core::admission::{RequestSource, RequestTraits, WorkClass};
-use rollcall_core::model::names::DataInfoId;
+use rollcall_cluster::admission::{RequestSource, RequestTraits, WorkClass};
 use rollcall_core::session;
 use rollcall_core::session::request::ClientRequest;
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::cores::ClientInput;
 use super::faults::omissions::OmittedRule;

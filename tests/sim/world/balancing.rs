@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use rollcall_core::gateway::answers::MoveCause;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::balance::{ClientBalancer, SessionLoads};
-use rollcall_core::model::names::NodeId;
 use rollcall_core::worker::ToCore;
 use rollcall_core::worker::client_move::{ClientMove, Redirect};
+use rollcall_meta_core::balance::{ClientBalancer, SessionLoads};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 use super::cores::SimCore;
 use super::nodes::{SimWorld, node_index};

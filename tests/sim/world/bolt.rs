@@ -4,11 +4,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rollcall_core::admission::RequestSource;
+use rollcall_cluster::admission::RequestSource;
 use rollcall_core::engine::ClientEffect;
 use rollcall_core::gateway::{BoltPrincipals, Principal};
-use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_core::session::{self, ClosedBy, RefusalReason};
+use rollcall_protocol::model::names::{ConnectId, CoreId};
 
 use super::clients::churn::ConnectionKey;
 use super::cores::{ClientInput, SimCore};

@@ -1,9 +1,9 @@
 //! The channels between the cores of a node. In most worlds they take no time. In a churning world each
 //! holds one batch for a while, so the sender's queue fills up.
 
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::CoreId;
 use rollcall_core::worker::{ChannelInput, SiblingMessage};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::CoreId;
 
 use super::nodes::SimWorld;
 

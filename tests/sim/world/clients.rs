@@ -8,13 +8,13 @@ pub(super) mod rust_client;
 
 use std::collections::BTreeMap;
 
-use rollcall_core::machine::{Instant, Now};
-use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::model::lifetime::Lifetime;
-use rollcall_core::model::names::{ConnectId, DataInfoId, RegisterId, Scope};
-use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_core::session::response::{ClientResponse, ReplyTo};
+use rollcall_meta_core::cluster::ClusterId;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId, Scope};
+use rollcall_protocol::sofa::Boxes;
 
 use super::NODES_MAX;
 use super::checks::invariants::{

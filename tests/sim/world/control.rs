@@ -4,19 +4,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::SlotTable;
+use rollcall_cluster::slots::SlotTable;
 use rollcall_core::limits;
-use rollcall_core::machine::{Instant, Machine};
-use rollcall_core::meta::cluster::{ClusterCommand, NodeRecord};
-use rollcall_core::meta::cluster_settings::ConfiguredSettings;
-use rollcall_core::meta::consensus::Consensus;
-use rollcall_core::meta::membership::{
+use rollcall_core::worker::{ClusterTopology, CoreReport, Ticket, ToCore};
+use rollcall_meta_core::cluster::{ClusterCommand, NodeRecord};
+use rollcall_meta_core::cluster_settings::ConfiguredSettings;
+use rollcall_meta_core::consensus::Consensus;
+use rollcall_meta_core::membership::{
     Action, Event, LocalStatus, Membership, MembershipOptions, Notice, Phase, Source,
 };
-use rollcall_core::meta::stop::{StopProgress, StopSequence, StopStage};
-use rollcall_core::meta::{MetaCommand, MetaState, drained};
-use rollcall_core::model::names::{CoreId, NodeId};
-use rollcall_core::worker::{ClusterTopology, CoreReport, Ticket, ToCore};
+use rollcall_meta_core::stop::{StopProgress, StopSequence, StopStage};
+use rollcall_meta_core::{MetaCommand, MetaState, drained};
+use rollcall_protocol::machine::{Instant, Machine};
+use rollcall_protocol::model::names::{CoreId, NodeId};
 
 use super::balancing::SimBalancer;
 use super::clients::fleet::config_key;

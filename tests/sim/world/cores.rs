@@ -6,15 +6,16 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use rollcall_core::admission::AdmissionControl;
+use rollcall_cluster::admission::AdmissionControl;
+use rollcall_cluster::arrival::PeerArrival;
 use rollcall_core::engine::Engine;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::CoreId;
-use rollcall_core::support::tables::Seed;
 use rollcall_core::worker::{
-    ChannelInput, PeerArrival, ProbeEvent, ToCore, Turn, TurnKind, WorkerMachine, WorkerOptions,
+    ChannelInput, ProbeEvent, ToCore, Turn, TurnKind, WorkerMachine, WorkerOptions,
 };
 use rollcall_core::{limits, session};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::CoreId;
+use rollcall_protocol::support::tables::Seed;
 
 use super::NEVER;
 use super::bolt::BoltPort;

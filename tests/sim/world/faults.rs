@@ -19,8 +19,8 @@ pub(super) mod zones;
 
 use std::time::Duration;
 
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::membership::Event;
+use rollcall_meta_core::membership::Event;
+use rollcall_protocol::machine::Instant;
 
 use super::NEVER;
 use super::checks::invariants::PublisherId;

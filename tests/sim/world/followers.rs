@@ -2,9 +2,9 @@
 //! nodes whose own Raft member has failed. It models `roles/node/src/membership/follower`.
 
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::consensus::LogIndex;
-use rollcall_core::model::names::NodeId;
+use rollcall_meta_core::consensus::LogIndex;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 use super::NODES_MAX;
 use super::nodes::{SimWorld, node_index};

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::SlotCount;
-use rollcall_core::support::tables::Seed;
+use rollcall_cluster::slots::SlotCount;
+use rollcall_protocol::support::tables::Seed;
 
 use super::nodes::SimWorld;
 use super::scenario::Scenario;

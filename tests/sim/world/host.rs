@@ -7,19 +7,20 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::admission::{AdmissionControl, AdmissionDecision};
+use rollcall_cluster::admission::{AdmissionControl, AdmissionDecision};
+use rollcall_cluster::arrival::PeerArrival;
 use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::gateway::BoltPrincipals;
 use rollcall_core::gateway::config_store::ConfigListeners;
 use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::gateway::stored::ListingEffect;
-use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeId};
 use rollcall_core::virtual_connections::GatewayTable;
 use rollcall_core::worker::{
-    ChannelInput, ClientBacklog, ClientIo, CoreParts, CoreReport, CoreSample, NodeIo, PeerArrival,
-    ProbeEvent, SiblingMessage, WorkerEffect,
+    ChannelInput, ClientBacklog, ClientIo, CoreParts, CoreReport, CoreSample, NodeIo, ProbeEvent,
+    SiblingMessage, WorkerEffect,
 };
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, NodeId};
 
 use super::channels::SlowChannel;
 use super::clients::fleet::GatewaySockets;

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::replay::{RemovedPublisher, ReplayedService};
-use rollcall_core::data::journal::{
-    DiskOperation, DiskQueue, Durability, ExistingLog, Journal, JournalOptions,
-};
+use rollcall_core::data::journal::{Durability, ExistingLog, Journal, JournalOptions};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{CoreId, DataInfoId, RegisterId};
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::support::budget::MemoryBudget;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::disk::{DiskOperation, DiskQueue};
+use rollcall_protocol::model::names::{CoreId, DataInfoId, RegisterId};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::budget::MemoryBudget;
 
 use super::clients::churn::{OperationStage, PlantedBug};
 use super::cores::SimCore;

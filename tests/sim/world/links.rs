@@ -9,15 +9,17 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{Backoff, PeerSilence, ProtocolRange};
-use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
-use rollcall_core::cluster::send_queue::SendQueue;
-use rollcall_core::cluster::slots::{Slot, SlotTable};
+use rollcall_cluster::arrival::PeerArrival;
+use rollcall_cluster::link::{PeerSilence, ProtocolRange};
+use rollcall_cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
+use rollcall_cluster::send_queue::SendQueue;
+use rollcall_cluster::slots::{Slot, SlotTable};
 use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{CoreId, Incarnation, NodeCore, NodeId};
-use rollcall_core::worker::{PeerArrival, SiblingMessage};
+use rollcall_core::worker::SiblingMessage;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{CoreId, Incarnation, NodeCore, NodeId};
+use rollcall_protocol::support::backoff::Backoff;
 
 use super::checks::resends::{ResendCauses, SentRequests};
 use super::faults::omissions::OmittedRule;

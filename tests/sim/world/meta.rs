@@ -4,11 +4,11 @@
 use std::cell::Ref;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::{SlotCount, SlotTable};
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState};
-use rollcall_core::meta::consensus::{Consensus, ProposalId};
-use rollcall_core::model::names::{Incarnation, NodeId};
+use rollcall_cluster::slots::{SlotCount, SlotTable};
+use rollcall_meta_core::cluster::{ClusterCommand, ClusterId, ClusterState};
+use rollcall_meta_core::consensus::{Consensus, ProposalId};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{Incarnation, NodeId};
 
 use super::nodes::SimWorld;
 use super::scenario::OutageKind;

@@ -8,8 +8,8 @@
 use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::NodeId;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 use super::NODES_MAX;
 use super::nodes::SimWorld;

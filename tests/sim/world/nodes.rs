@@ -4,15 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use rollcall_core::cluster::link::ProtocolRange;
-use rollcall_core::cluster::slots::plan::{self, Refill};
-use rollcall_core::cluster::slots::{Epoch, Slot};
+use rollcall_cluster::link::ProtocolRange;
+use rollcall_cluster::slots::plan::{self, Refill};
+use rollcall_cluster::slots::{Epoch, Slot};
 use rollcall_core::data::Data;
-use rollcall_core::machine::{Instant, Now};
-use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::meta::membership::Action;
-use rollcall_core::model::names::{CoreId, DataInfoId, NodeId, RegisterId};
-use rollcall_core::support::tables::Seed;
+use rollcall_meta_core::cluster::ClusterId;
+use rollcall_meta_core::membership::Action;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId, RegisterId};
+use rollcall_protocol::support::tables::Seed;
 
 use super::checks::exemptions::Exemptions;
 use super::checks::invariants::{ListsByVersion, PublisherId, PushedList, VersionedList};

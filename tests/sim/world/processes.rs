@@ -7,18 +7,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::admission::connections::Admission;
-use rollcall_core::cluster::link::Advertised;
-use rollcall_core::cluster::slots::SlotTable;
+use rollcall_cluster::admission::connections::Admission;
+use rollcall_cluster::history::{BlockPool, Recorder};
+use rollcall_cluster::link::Advertised;
+use rollcall_cluster::slots::SlotTable;
 use rollcall_core::engine::{Engine, EngineOptions};
 use rollcall_core::gateway::stored::ListingOptions;
-use rollcall_core::history::{BlockPool, Recorder};
-use rollcall_core::machine::{Instant, Now};
-use rollcall_core::meta::MetaState;
-use rollcall_core::meta::cluster::{ClusterId, NodeRecord};
-use rollcall_core::model::names::{CoreId, Incarnation, NodeCore, NodeId};
 use rollcall_core::session::{self, Session, SessionOptions};
 use rollcall_core::worker::WorkerOptions;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::cluster::{ClusterId, NodeRecord};
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{CoreId, Incarnation, NodeCore, NodeId};
 
 use super::channels::SlowChannel;
 use super::clients::fleet::{GatewaySockets, SimGateway};

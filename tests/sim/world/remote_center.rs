@@ -7,18 +7,18 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use rollcall_core::client::{ClientIdentity, ClientMachine, RegistrationKey, ServerEvent};
+use rollcall_client_core::{ClientIdentity, ClientMachine, RegistrationKey, ServerEvent};
 use rollcall_core::limits;
-use rollcall_core::machine::{Instant, Machine};
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::centers::Center;
-use rollcall_core::model::names::{
-    ConnectId, CoreId, DataInfoId, Interner, NodeCore, NodeId, Scope,
-};
-use rollcall_core::protocol::bolt::{self, Decoded, Kind};
-use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::{self, CenterList, Event, Session};
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::centers::Center;
+use rollcall_protocol::bolt::{self, Decoded, Kind};
+use rollcall_protocol::machine::{Instant, Machine};
+use rollcall_protocol::model::names::{
+    ConnectId, CoreId, DataInfoId, Interner, NodeCore, NodeId, Scope,
+};
+use rollcall_protocol::sofa::Boxes;
 
 use super::NEVER;
 use super::checks::pushes::write_push;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use rollcall_core::cluster::link::Roles;
-use rollcall_core::cluster::slots::SlotCount;
+use rollcall_cluster::link::Roles;
+use rollcall_cluster::slots::SlotCount;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::limits;
 use rollcall_core::session::{Pacing, SessionOptions};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use rollcall_core::cluster::link::Roles;
+use rollcall_cluster::link::Roles;
 
 use super::NODES_MAX;
 use crate::random::Random;

@@ -4,14 +4,14 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::Epoch;
+use rollcall_cluster::slots::Epoch;
 use rollcall_core::data::datum::Datum;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{ConnectId, DataInfoId};
-use rollcall_core::protocol::bolt;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::{ClientResponse, ReplyTo};
 use rollcall_core::session::{self, ClosedBy};
+use rollcall_protocol::bolt;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId};
 
 use super::bolt::BoltPeer;
 use super::checks::exemption_tally::Exemption;

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::SystemTime;
 
-use rollcall_core::auth::Signer;
-use rollcall_core::model::names::Scope;
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::bolt::{Decoded, Frame, Kind, decode_within};
-use rollcall_core::protocol::sofa::{
-    BaseRegister, Boxes, EventType, PublisherRegister, ReceivedData, RegisterResponse,
+use rollcall_protocol::bolt::{Decoded, Frame, Kind, decode_within};
+use rollcall_protocol::model::names::Scope;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::sofa::{
+    BaseRegister, Boxes, EventType, PublisherRegister, ReceivedData, RegisterResponse, Signer,
     SubscriberRegister, publisher_register, received_data, subscriber_register,
 };
 

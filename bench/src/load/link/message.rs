@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::Duration;
 
-use rollcall_core::admission::OVERLOADED;
+use rollcall_cluster::admission::OVERLOADED;
 
 use crate::load::list::List;
 use crate::load::plan::Instance;

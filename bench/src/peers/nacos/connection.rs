@@ -7,7 +7,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use rollcall_core::admission::OVERLOADED;
+use rollcall_cluster::admission::OVERLOADED;
 use serde_json::{Value as Json, json};
 
 use super::payload::{self, SUCCESS};

@@ -3,7 +3,7 @@
 
 use std::io;
 
-use rollcall_core::admission::OVERLOADED;
+use rollcall_cluster::admission::OVERLOADED;
 use serde_json::json;
 
 use super::connection::Connection;

@@ -5,7 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use rollcall_core::protocol::sofa::Boxes;
+use rollcall_protocol::sofa::Boxes;
 
 use crate::harness::clients::Clients;
 use crate::harness::host;

@@ -1,10 +1,9 @@
 //! Measures the CPU usage and the memory of idle nodes, and the memory of a replicated publisher.
 
-use std::io;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
-use rollcall_core::protocol::sofa::Boxes;
+use rollcall_protocol::sofa::Boxes;
 use serde_json::json;
 
 use super::latency::data_ids;

@@ -4,7 +4,7 @@
 use std::io;
 use std::time::Duration;
 
-use rollcall_core::protocol::sofa::Boxes;
+use rollcall_protocol::sofa::Boxes;
 use serde_json::json;
 
 use super::latency::data_ids;

@@ -3,12 +3,11 @@
 mod spec;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
-use rollcall_core::model::names::DataInfoId;
+use rollcall_protocol::model::names::DataInfoId;
 use serde_json::Value as Json;
 use tempfile::TempDir;
 

@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use rollcall_core::protocol::sofa::Boxes;
+use rollcall_protocol::sofa::Boxes;
 use serde_json::json;
 
 use crate::args::Journal;

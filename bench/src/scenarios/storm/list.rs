@@ -1,6 +1,6 @@
 //! Checks whether a pushed list contains all publishers of a service.
 
-use rollcall_core::protocol::sofa::{Boxes, ReceivedData};
+use rollcall_protocol::sofa::{Boxes, ReceivedData};
 
 use crate::harness::wire::{self, PushTemplate};
 

@@ -6,12 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use rollcall_protocol::list_size::ListMeter;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::RegisterId;
+use rollcall_protocol::model::publisher::{Publisher, Publishers};
+
 use crate::data::claims::{Claim, Claims};
 use crate::data::previous_processes::PredecessorIndex;
-use crate::machine::Instant;
-use crate::model::names::RegisterId;
-use crate::model::publisher::{Publisher, Publishers};
-use crate::protocol::list_size::ListMeter;
 
 /// The ids of a datum that have more than one plain, listed claim. Hidden claims count toward the size of the list,
 /// so the methods that move them take its meter.

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::{DatumChange, ToSession};
+use rollcall_cluster::exchange::{DatumChange, ToSession};
+use rollcall_protocol::model::names::{DataInfoId, NodeCore};
+use rollcall_protocol::model::version::DatumVersion;
+
 use crate::data::Effect;
-use crate::model::names::{DataInfoId, NodeCore};
-use crate::model::version::DatumVersion;
 
 /// The receivers of a datum's notices. Without any, it takes one word and records no change.
 #[derive(Debug, Default)]

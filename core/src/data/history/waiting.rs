@@ -6,13 +6,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use rollcall_cluster::history::{Cause, ListEvent, Recorder};
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::version::DatumVersion;
+
 use crate::data::topology::ChangePoint;
-use crate::history::{Cause, ListEvent, Recorder};
 use crate::limits;
-use crate::machine::Now;
-use crate::model::names::DataInfoId;
-use crate::model::publisher::Publisher;
-use crate::model::version::DatumVersion;
 
 /// The capacity that an empty queue keeps.
 const CAPACITY_KEPT: usize = 1_024;

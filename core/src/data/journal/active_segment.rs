@@ -1,6 +1,6 @@
 //! The segment that changes are appended to, and how much of it is buffered, written and fsynced.
 
-use crate::model::version::DatumVersion;
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::record::JournalEntry;
 use super::segment::{SegmentHeader, SegmentWriter};

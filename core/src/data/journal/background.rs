@@ -1,13 +1,11 @@
 //! Schedules the disk work that no push waits for: fsyncs, snapshots and removals. One operation
 //! runs at a time, the most urgent first.
 
-use crate::machine::Instant;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::disk::{DiskFailure, DiskOperation, DiskQueue, JournalFile};
 
 use super::snapshot::JournalSnapshot;
-use super::{
-    DatumStore, DiskFailure, DiskOperation, DiskQueue, Durability, Effect, Journal, JournalFile,
-    Seal,
-};
+use super::{DatumStore, Durability, Effect, Journal, Seal};
 
 /// The background operation in flight.
 #[derive(Debug)]

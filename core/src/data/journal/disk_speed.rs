@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use crate::limits;
-use crate::machine::Instant;
+use rollcall_protocol::machine::Instant;
 
 use super::DataReport;
+use crate::limits;
 
 /// The number of checks that a write must outlast to be slow. The first check only starts the
 /// clock, because a write is submitted at the end of a turn that may have been long.

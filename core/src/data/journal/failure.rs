@@ -1,14 +1,15 @@
 //! Handles a slow or failed disk. Pushes continue without it, and after a failure the journal is
 //! valid again once a snapshot completes.
 
-use crate::machine::Instant;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::disk::DiskFailure;
 
 use super::disk_speed::DiskSpeed;
 use super::gap_marker::GapMarker;
 use super::health::JournalHealth;
 use super::seal::Seal;
 use super::snapshot::JournalSnapshot;
-use super::{DataReport, DiskFailure, Journal};
+use super::{DataReport, Journal};
 
 impl Journal {
     /// Why the journal is degraded, for health checks.

@@ -3,10 +3,10 @@
 //! It is needed most when the disk is full. If the marker file cannot be created, the manifest is
 //! removed instead, which needs no space.
 
-use crate::limits;
-use crate::machine::Instant;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::disk::{DiskOperation, JournalFile};
 
-use super::{DiskOperation, JournalFile};
+use crate::limits;
 
 /// The state of the gap marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,12 +7,12 @@
 
 use std::time::Duration;
 
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::version::DatumVersion;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::disk::DiskFailure;
+use rollcall_protocol::model::version::DatumVersion;
 
-use super::DiskFailure;
 use super::health::JournalHealth;
+use crate::limits;
 
 /// The write that pushes wait for.
 #[derive(Clone, Copy, Debug)]

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use rollcall_protocol::machine::Instant;
+
 use crate::limits;
-use crate::machine::Instant;
 
 /// The health of a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,8 +3,9 @@
 //!
 //! Each is replaced as a whole. Every truncation and every flipped bit is detected.
 
+use rollcall_protocol::model::names::{mix, unmix};
+
 use super::segment::SegmentHeader;
-use crate::model::names::{mix, unmix};
 
 const MANIFEST_MAGIC: [u8; 8] = *b"RLCLMAN\x97";
 const CURRENT_MAGIC: [u8; 8] = *b"RLCLCUR\x97";

@@ -9,16 +9,15 @@ pub(crate) mod samples;
 
 use std::sync::Arc;
 
-use serde::Deserialize;
-
-use crate::model::boxes::Boxes;
-use crate::model::lifetime::Registered;
-use crate::model::names::{
+pub use encoding::{BatchEncoder, read};
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::names::{
     CompactAddress, DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId, Interner, RegisterId, Uuid,
 };
-use crate::model::publisher::{Holder, Precedence, Publisher};
-use crate::model::version::DatumVersion;
-pub use encoding::{BatchEncoder, read};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
+use serde::Deserialize;
 
 /// A journal record to be written.
 #[derive(Clone, Copy, Debug)]
@@ -316,13 +315,14 @@ impl<'a> PublisherRecord<'a> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+
+    use rollcall_protocol::model::names::Name;
+    use rollcall_protocol::support::tables::Seed;
+
     use super::samples::{self, Random};
     use super::*;
     use crate::data::journal::segment::FRAGMENT_HEAD_BYTES;
-    use std::net::SocketAddr;
-
-    use crate::model::names::Name;
-    use crate::support::tables::Seed;
 
     /// Encodes the entries as one batch.
     fn encoded(entries: &[JournalEntry<'_>]) -> Vec<u8> {

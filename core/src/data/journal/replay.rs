@@ -13,11 +13,12 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use rollcall_protocol::model::names::{DataInfoId, Interner, RegisterId};
+use rollcall_protocol::model::publisher::{Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::tables::{Seed, SeededMap};
+
 use super::record::{PublisherRecord, Record, ServiceParts};
-use crate::model::names::{DataInfoId, Interner, RegisterId};
-use crate::model::publisher::{Precedence, Publisher};
-use crate::model::version::DatumVersion;
-use crate::support::tables::{Seed, SeededMap};
 
 /// A replay in progress.
 #[derive(Debug)]

@@ -1,11 +1,12 @@
 //! Clean shutdown. The last record states that the journal is complete, and shutdown ends when
 //! everything is fsynced.
 
+use rollcall_protocol::machine::Instant;
+
 use super::Journal;
 use super::active_segment::ActiveSegment;
 use super::record::JournalEntry;
 use super::snapshot::JournalSnapshot;
-use crate::machine::Instant;
 
 /// The progress of a clean shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -25,7 +25,7 @@ pub use header::{ExpectedSegment, HeaderError, SegmentHeader};
 pub use scanner::{DamageKind, Scanned, Scanner, Tail};
 pub use writer::SegmentWriter;
 
-use crate::model::names::mix;
+use rollcall_protocol::model::names::mix;
 
 /// The size of a block. A damaged byte costs at most one block, and the block head takes 1/2,700 of
 /// it.

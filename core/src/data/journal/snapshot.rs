@@ -4,10 +4,10 @@
 //! A datum may change while it is written. Its records in the new active segment have higher
 //! versions, so they win in a replay.
 
-use crate::limits;
-use crate::machine::{Instant, Now};
-use crate::model::names::{Name, RegisterId};
-use crate::model::version::VersionClock;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::disk::{DiskOperation, JournalFile};
+use rollcall_protocol::model::names::{Name, RegisterId};
+use rollcall_protocol::model::version::VersionClock;
 
 use super::active_segment::ActiveSegment;
 use super::health::JournalHealth;
@@ -15,7 +15,8 @@ use super::manifest::Manifest;
 use super::record::JournalEntry;
 use super::seal::Seal;
 use super::segment::SegmentWriter;
-use super::{DataReport, DatumStore, DiskOperation, Journal, JournalFile};
+use super::{DataReport, DatumStore, Journal};
+use crate::limits;
 
 /// A snapshot in progress, or just the creation of this incarnation's first segment.
 #[derive(Debug)]

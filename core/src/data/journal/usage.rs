@@ -1,12 +1,12 @@
 //! Tracks how much of the log is live data, to decide when a snapshot is worthwhile.
 
-use crate::data::store::DatumStore;
-use crate::limits;
-use crate::model::names::DataInfoId;
-use crate::model::publisher::Publisher;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::Publisher;
 
 use super::record::JournalEntry;
 use super::segment;
+use crate::data::store::DatumStore;
+use crate::limits;
 
 /// The size of all live publishers as standalone records. In a log, delta encoding makes most of
 /// them smaller.

@@ -1,7 +1,7 @@
 //! The version limit of a shard. It is fsynced before versions below it are issued, so that no
 //! later incarnation issues one of them again.
 
-use crate::model::version::{DatumVersion, Reservation};
+use rollcall_protocol::model::version::{DatumVersion, Reservation};
 
 use super::active_segment::ActiveSegment;
 use super::record::JournalEntry;

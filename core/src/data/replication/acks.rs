@@ -4,11 +4,11 @@
 //! reports its position when a table gives it one of those roles. Snapshots are always
 //! acknowledged, because they are flow-controlled.
 
-use crate::cluster::peer_message::PeerPayload;
-use crate::cluster::slots::{Epoch, Slot, SlotTable, TableVersion};
-use crate::data::Effect;
+use rollcall_cluster::peer_message::PeerPayload;
+use rollcall_cluster::slots::{Epoch, Slot, SlotTable, TableVersion};
 
 use super::cluster::ShardCluster;
+use crate::data::Effect;
 
 /// Whether an owner that sent changes under its table `owner_table` may wait for this node.
 pub(super) fn is_awaited(

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::replication::ReplicationEntry;
-use crate::cluster::slots::Slot;
-use crate::machine::{Instant, Now};
-use crate::model::names::DataInfoId;
-use crate::model::version::DatumVersion;
+use rollcall_cluster::replication::ReplicationEntry;
+use rollcall_cluster::slots::Slot;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::version::DatumVersion;
 
 use crate::data::ShardState;
 use crate::data::datum::Datum;

@@ -5,10 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::cluster::slots::Slot;
+use rollcall_cluster::slots::Slot;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
+
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::NodeId;
 
 /// The snapshots to send, by node.
 #[derive(Debug, Default)]

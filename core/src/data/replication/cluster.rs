@@ -4,16 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use crate::cluster::digest::ClaimDigest;
-use crate::cluster::exchange::ToSession;
-use crate::cluster::peer_message::{PeerMessage, PeerPayload};
-use crate::cluster::replication::{Position, StreamPoint};
-use crate::cluster::slots::{Epoch, Slot, SlotRow, SlotTable};
-use crate::limits;
-use crate::machine::{Instant, earliest};
-use crate::model::names::{CoreId, DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
-use crate::model::publisher::Holder;
-use crate::support::budget::MemoryBudget;
+use rollcall_cluster::digest::ClaimDigest;
+use rollcall_cluster::exchange::ToSession;
+use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::replication::{Position, StreamPoint};
+use rollcall_cluster::slots::{Epoch, Slot, SlotRow, SlotTable};
+use rollcall_protocol::machine::{Instant, earliest};
+use rollcall_protocol::model::names::{
+    CoreId, DataInfoId, Incarnation, NodeCore, NodeId, RegisterId,
+};
+use rollcall_protocol::model::publisher::Holder;
+use rollcall_protocol::support::budget::MemoryBudget;
 
 use super::backlog::SnapshotBacklog;
 use super::gated::GatedSlots;
@@ -30,6 +31,7 @@ use crate::data::datum::Datum;
 use crate::data::outbox::PendingInterest;
 use crate::data::retention::Retention;
 use crate::data::topology::{ChangePoint, Topology};
+use crate::limits;
 
 /// Identifies a shard within the cluster.
 #[derive(Clone, Copy, Debug)]

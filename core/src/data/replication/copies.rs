@@ -2,17 +2,17 @@
 //!
 //! The copy keeps its version, so it must be a whole list that an owner has replicated.
 
-use crate::cluster::resync::VisibleList;
-use crate::cluster::slots::Slot;
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::DataInfoId;
-use crate::model::version::DatumVersion;
+use rollcall_cluster::resync::VisibleList;
+use rollcall_cluster::slots::Slot;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::cluster::ShardCluster;
 use crate::data::ShardState;
 use crate::data::datum::Datum;
 use crate::data::topology::Topology;
+use crate::limits;
 
 /// The list of a service, unless it may be partial or unconfirmed.
 pub(super) fn usable_copy(

@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::digest::{ClaimDigest, SlotDigests};
-use crate::cluster::slots::{SessionNode, Slot};
-use crate::model::names::{Incarnation, NodeId};
-use crate::stats::Stats;
+use rollcall_cluster::digest::{ClaimDigest, SlotDigests};
+use rollcall_cluster::slots::{SessionNode, Slot};
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::model::names::{Incarnation, NodeId};
 
 use super::cluster::ShardCluster;
 use crate::data::claim_sums::ClaimSums;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::{ToData, Token};
-use crate::cluster::peer_message::RetainedEntry;
-use crate::cluster::replication::{ReplicationEntry, ShortList};
-use crate::model::names::{DataInfoId, Incarnation, NodeId, RegisterId};
-use crate::model::publisher::Publisher;
+use rollcall_cluster::exchange::{ToData, Token};
+use rollcall_cluster::peer_message::RetainedEntry;
+use rollcall_cluster::replication::{ReplicationEntry, ShortList};
+use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeId, RegisterId};
+use rollcall_protocol::model::publisher::Publisher;
 
 /// The length below which repeated entries are removed only when the list is taken.
 const COMPACTION_MIN: usize = 1 << 10;

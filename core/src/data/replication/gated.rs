@@ -6,10 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::exchange::{DatumChange, ToSession};
-use crate::cluster::slots::{Slot, SlotTable};
+use rollcall_cluster::exchange::{DatumChange, ToSession};
+use rollcall_cluster::slots::{Slot, SlotTable};
+use rollcall_protocol::model::names::NodeCore;
+
 use crate::data::Effect;
-use crate::model::names::NodeCore;
 
 /// The messages that wait for the journal write in flight, by slot.
 #[derive(Debug, Default)]

@@ -4,9 +4,9 @@
 //! each with the list that it names. It keeps those versions, so subscribers get no push. Any other
 //! owner may lack a version or have other publishers under it, and renews every list.
 
-use crate::cluster::slots::Slot;
-use crate::machine::{Instant, Now};
-use crate::model::names::DataInfoId;
+use rollcall_cluster::slots::Slot;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::cluster::ShardCluster;
 use crate::data::topology::Topology;

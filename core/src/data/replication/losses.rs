@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::slots::{Epoch, Slot, TableVersion};
-use crate::machine::Instant;
-use crate::model::names::NodeId;
+use rollcall_cluster::slots::{Epoch, Slot, TableVersion};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 /// The possible losses of one shard.
 #[derive(Debug, Default)]

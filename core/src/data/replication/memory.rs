@@ -9,15 +9,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::cluster::peer_message::{PeerMessage, PeerPayload};
-use crate::cluster::slots::{Slot, SlotRow, SlotTable};
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::memory::SessionMemory;
-use crate::model::names::{Incarnation, NodeId};
-use crate::support::budget::{MemoryBudget, MemoryCharge};
+use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::slots::{Slot, SlotRow, SlotTable};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::memory::SessionMemory;
+use rollcall_protocol::model::names::{Incarnation, NodeId};
+use rollcall_protocol::support::budget::{MemoryBudget, MemoryCharge};
 
 use super::cluster::ShardIdentity;
+use crate::limits;
 
 /// One core's view of the memory of its node and of its peers.
 #[derive(Debug)]

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::DataInfoId;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
 
 use crate::data::store::DatumStore;
+use crate::limits;
 
 /// The number of entries below which none is pruned.
 const PRUNED_FROM: usize = 64;

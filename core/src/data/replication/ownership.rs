@@ -11,21 +11,21 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::cluster::digest::ClaimDigest;
-use crate::cluster::exchange::{ToData, ToSession};
-use crate::cluster::replication::{Position, StreamPoint, StreamResume};
-use crate::cluster::resync::Resync;
-use crate::cluster::slots::{Epoch, InSyncReport, Slot, SlotRow, SlotTable, TableVersion};
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
-use crate::model::version::DatumVersion;
+use rollcall_cluster::digest::ClaimDigest;
+use rollcall_cluster::exchange::{ToData, ToSession};
+use rollcall_cluster::replication::{Position, StreamPoint, StreamResume};
+use rollcall_cluster::resync::Resync;
+use rollcall_cluster::slots::{Epoch, InSyncReport, Slot, SlotRow, SlotTable, TableVersion};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::dirty::{DirtyEntries, DirtyEntry, RetainedPut};
 use super::previous_replicas::{OwnCopy, PreviousReplicaQuery};
 use super::survivors::SurvivorReports;
 use super::unreplicated::UnreplicatedMessages;
 use crate::data::outbox::PendingInterest;
+use crate::limits;
 
 /// The phase of a slot's owner.
 #[derive(Debug)]
@@ -440,11 +440,12 @@ impl ReplicaStreams {
 
 #[cfg(test)]
 mod tests {
+    use rollcall_cluster::exchange::Token;
+    use rollcall_cluster::link::Roles;
+    use rollcall_cluster::slots::{NodeState, SlotFollower, SlotTableNode};
+    use rollcall_protocol::model::names::CoreId;
+
     use super::*;
-    use crate::cluster::exchange::Token;
-    use crate::cluster::link::Roles;
-    use crate::cluster::slots::{NodeState, SlotFollower, SlotTableNode};
-    use crate::model::names::CoreId;
 
     const FIRST: NodeId = NodeId(2);
     const LEARNER: NodeId = NodeId(3);

@@ -3,11 +3,12 @@
 //! After all nodes were killed, the table does not show which of them served the slot last. Their
 //! journals do. After a power loss, even the node that the table ranks first may lack changes.
 
-use crate::cluster::slots::{SlotRow, SlotTable};
+use rollcall_cluster::slots::{SlotRow, SlotTable};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
+
 use crate::data::journal::Journal;
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::NodeId;
 
 /// How far a node can rely on its own data of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

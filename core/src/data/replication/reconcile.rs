@@ -4,17 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::cluster::exchange::Denial;
-use crate::cluster::replication::{
+use rollcall_cluster::exchange::Denial;
+use rollcall_cluster::history::Cause;
+use rollcall_cluster::replication::{
     ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ShortList,
 };
-use crate::cluster::resync::{self, Resync, VisibleList};
-use crate::cluster::slots::{Slot, SlotTable};
-use crate::history::Cause;
-use crate::machine::Now;
-use crate::model::names::{DataInfoId, Incarnation, NodeId, RegisterId};
-use crate::model::publisher::{Holder, Precedence, Publisher};
-use crate::model::version::DatumVersion;
+use rollcall_cluster::resync::{self, Resync, VisibleList};
+use rollcall_cluster::slots::{Slot, SlotTable};
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeId, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::apply::ReplicaWriter;
 use super::cluster::ShardCluster;

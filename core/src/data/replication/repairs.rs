@@ -4,18 +4,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::cluster::peer_message::{PeerMessage, PeerPayload};
-use crate::cluster::replication::{ReplicationGap, StreamResume, ToReplica};
-use crate::cluster::slots::Slot;
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::NodeId;
+use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::replication::{ReplicationGap, StreamResume, ToReplica};
+use rollcall_cluster::slots::Slot;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 use super::cluster::ShardCluster;
 use super::losses::DroppedInput;
 use super::streams::StreamSender;
 use super::takeover::TakeoverHandler;
 use crate::data::{Effect, ShardState};
+use crate::limits;
 
 /// Repairs the streams of a shard.
 pub(super) struct RepairHandler<'a> {

@@ -3,11 +3,11 @@
 //! A snapshot is applied only when all its parts have arrived. Until then the old data stays,
 //! because it may be the only data left.
 
-use crate::cluster::replication::{
+use rollcall_cluster::replication::{
     Position, ReplicationEntry, ReplicationGap, StreamPoint, StreamResume, ToReplica,
 };
-use crate::cluster::slots::{Epoch, TableVersion};
-use crate::model::names::NodeId;
+use rollcall_cluster::slots::{Epoch, TableVersion};
+use rollcall_protocol::model::names::NodeId;
 
 /// A replica's progress in the stream of one owner.
 #[derive(Debug)]

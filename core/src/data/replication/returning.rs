@@ -1,15 +1,16 @@
 //! Measures the listed publishers whose session node is lost. Their clients are about to need that much
 //! memory on the other session nodes.
 
-use crate::cluster::deadlines::GraceGroup;
-use crate::cluster::slots::SlotTable;
+use rollcall_cluster::deadlines::GraceGroup;
+use rollcall_cluster::slots::SlotTable;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::memory::SERVICE_BYTES;
+use rollcall_protocol::model::names::NodeId;
+use rollcall_protocol::model::publisher::Publisher;
+
 use crate::data::Data;
 use crate::data::store::DatumStore;
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::memory::SERVICE_BYTES;
-use crate::model::names::NodeId;
-use crate::model::publisher::Publisher;
 
 /// The result of the last scan.
 #[derive(Debug, Default)]

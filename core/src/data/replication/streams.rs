@@ -4,19 +4,17 @@
 use std::collections::VecDeque;
 use std::iter;
 
-use smallvec::SmallVec;
-
-use crate::cluster::peer_message::PeerPayload;
-use crate::cluster::replication::{
+use rollcall_cluster::peer_message::PeerPayload;
+use rollcall_cluster::replication::{
     Position, ReplicatedRegistration, ReplicationEntry, ReplicationGap, ShortList, StreamPoint,
     StreamResume, ToReplica,
 };
-use crate::cluster::slots::{Epoch, OwnerReport, Slot};
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{DataInfoId, NodeId, RegisterId};
-use crate::model::tombstones::Tombstones;
-use crate::model::version::DatumVersion;
+use rollcall_cluster::slots::{Epoch, OwnerReport, Slot};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, NodeId, RegisterId};
+use rollcall_protocol::model::tombstones::Tombstones;
+use rollcall_protocol::model::version::DatumVersion;
+use smallvec::SmallVec;
 
 use super::cluster::ShardCluster;
 use super::dirty::RetainedEntries;
@@ -26,6 +24,7 @@ use crate::data::history::ShardHistory;
 use crate::data::retention::Retention;
 use crate::data::store::DatumStore;
 use crate::data::{Effect, ShardState};
+use crate::limits;
 
 /// Sends the replication streams of a shard. It only reads the datums.
 pub(super) struct StreamSender<'a> {

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::cluster::resync::{self, Resync, VisibleList};
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::{Precedence, Publisher};
+use rollcall_cluster::resync::{self, Resync, VisibleList};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Precedence, Publisher};
 
 /// A claim, identified by the removal that `resync::departure_of` returns for it.
 pub(super) type Departure = (DataInfoId, RegisterId, Precedence);

@@ -4,16 +4,15 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::cluster::digest::ClaimDigest;
-use crate::cluster::exchange::ToData;
-use crate::cluster::peer_message::PeerPayload;
-use crate::cluster::replication::Position;
-use crate::cluster::resync::{Resync, VisibleList};
-use crate::cluster::slots::{OwnerReport, Slot, TableVersion, TakeoverReport};
-use crate::limits;
-use crate::machine::Now;
-use crate::model::names::{NodeCore, NodeId};
-use crate::model::version::DatumVersion;
+use rollcall_cluster::digest::ClaimDigest;
+use rollcall_cluster::exchange::ToData;
+use rollcall_cluster::peer_message::PeerPayload;
+use rollcall_cluster::replication::Position;
+use rollcall_cluster::resync::{Resync, VisibleList};
+use rollcall_cluster::slots::{OwnerReport, Slot, TableVersion, TakeoverReport};
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::names::{NodeCore, NodeId};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::cluster::{ShardCluster, SlotHandover};
 use super::digests::DigestChecker;
@@ -26,6 +25,7 @@ use super::replica::ReplicaProgress;
 use super::streams::StreamSender;
 use crate::data::persistent::PersistentWriter;
 use crate::data::{Effect, ShardState, ShardWriter};
+use crate::limits;
 
 /// Moves the slots of a shard through the phases of ownership.
 pub(super) struct TakeoverHandler<'a> {

@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::cluster::exchange::{BatchVerdict, ToSession, Token};
-use crate::cluster::replication::Position;
+use rollcall_cluster::exchange::{BatchVerdict, ToSession, Token};
+use rollcall_cluster::replication::Position;
+use rollcall_protocol::model::names::{DataInfoId, NodeCore, NodeId};
+
 use crate::limits;
-use crate::model::names::{DataInfoId, NodeCore, NodeId};
 
 /// The waiting messages of one slot, each with the position that it waits for.
 #[derive(Debug, Default)]
@@ -107,9 +108,10 @@ fn request_of(message: &ToSession) -> Option<Request> {
 
 #[cfg(test)]
 mod tests {
+    use rollcall_protocol::model::names::{CoreId, NodeId};
+    use rollcall_protocol::model::version::DatumVersion;
+
     use super::*;
-    use crate::model::names::{CoreId, NodeId};
-    use crate::model::version::DatumVersion;
 
     fn push(messages: &mut UnreplicatedMessages, node: u64, message: ToSession) {
         let (node, core) = (NodeId(node), CoreId(0));

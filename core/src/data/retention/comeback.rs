@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
-use crate::cluster::deadlines::{ReplayedDeadline, TimeLeft};
+use rollcall_cluster::deadlines::{ReplayedDeadline, TimeLeft};
+use rollcall_protocol::machine::Instant;
+
 use crate::expiry::Obstacles;
 use crate::limits::{self, ClientTimes};
-use crate::machine::Instant;
 
 /// Whether a shard waits for the clients of its awaited publishers.
 #[derive(Clone, Copy, Debug)]

@@ -9,6 +9,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::machine::{Instant, Now, earliest};
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::names::{DataInfoId, NodeCore, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Publisher};
+use rollcall_protocol::nacos::timers::HeartbeatTimer;
+use rollcall_protocol::nacos::{Instance, placeholder};
 use slab::Slab;
 
 use crate::data::ShardWriter;
@@ -16,15 +24,7 @@ use crate::data::datum::Datum;
 use crate::data::store::DatumStore;
 use crate::data::topology::Topology;
 use crate::expiry::{Deadlines, Obstacles};
-use crate::history::Cause;
 use crate::limits::{self, ClientTimes};
-use crate::machine::{Instant, Now, earliest};
-use crate::model::boxes::Boxes;
-use crate::model::lifetime::Lifetime;
-use crate::model::names::{DataInfoId, NodeCore, RegisterId};
-use crate::model::publisher::{Holder, Publisher};
-use crate::protocol::nacos::timers::HeartbeatTimer;
-use crate::protocol::nacos::{Instance, placeholder};
 
 /// The next step of each countdown. A step applies only if its very record is still listed, so none has to be canceled.
 #[derive(Debug, Default)]

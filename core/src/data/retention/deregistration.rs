@@ -8,18 +8,19 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::exchange::{ClaimEvent, Removal, ToSession};
-use crate::cluster::slots::SlotTable;
+use rollcall_cluster::exchange::{ClaimEvent, Removal, ToSession};
+use rollcall_cluster::history::Cause;
+use rollcall_cluster::slots::SlotTable;
+use rollcall_protocol::instance_text::is_lease;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeCore, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
+
 use crate::data::claims::is_overdue_lease;
 use crate::data::store::DatumStore;
 use crate::data::topology::Topology;
 use crate::data::{Effect, ShardWriter};
-use crate::history::Cause;
 use crate::limits;
-use crate::machine::{Instant, Now};
-use crate::model::names::{DataInfoId, Incarnation, NodeCore, RegisterId};
-use crate::model::publisher::{Holder, Precedence, Publisher};
-use crate::protocol::instance_text::is_lease;
 
 /// A client's own removal of a claim that has no versions.
 pub(in crate::data) struct Deregistration {

@@ -11,14 +11,14 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::DataInfoId;
-use crate::support::budget::{MemoryBudget, RemovalAllowance};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::support::budget::{MemoryBudget, RemovalAllowance};
 
 use crate::data::datum::Datum;
 use crate::data::journal::replay::ReplayedService;
 use crate::data::store::DatumStore;
+use crate::limits;
 use evicted::EvictedServices;
 
 /// The memory of an empty service apart from its name: the datum, its table entries and its entry

@@ -1,18 +1,18 @@
 //! Removes the publishers that have no session, once their time is up.
 
-use crate::cluster::slots::Slot;
-use crate::history::Cause;
-use crate::limits;
-use crate::machine::{Instant, Now};
-use crate::model::lifetime::Lifetime;
-use crate::model::names::{DataInfoId, NodeCore};
-use crate::model::publisher::{Holder, Publisher};
+use rollcall_cluster::history::Cause;
+use rollcall_cluster::slots::Slot;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::names::{DataInfoId, NodeCore};
+use rollcall_protocol::model::publisher::{Holder, Publisher};
 
 use super::comeback::{Comeback, ComebackPhase, Outage};
 use super::{Retention, countdowns};
 use crate::data::report::DataReport;
 use crate::data::topology::Topology;
 use crate::data::{Effect, ShardWriter};
+use crate::limits;
 
 /// Removes the expired claims of lost sessions from a slot that this shard serves.
 pub(in crate::data) fn expire_sessions(

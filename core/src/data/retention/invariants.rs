@@ -4,14 +4,14 @@
 
 use std::sync::Arc;
 
+use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::names::{DataInfoId, NodeCore};
+use rollcall_protocol::model::publisher::{Holder, Publisher};
+
+use super::comeback::ComebackPhase;
 use crate::data::datum::Datum;
 use crate::data::topology::{Standalone, Topology};
 use crate::data::{Data, ShardState};
-use crate::model::lifetime::Lifetime;
-use crate::model::names::{DataInfoId, NodeCore};
-use crate::model::publisher::{Holder, Publisher};
-
-use super::comeback::ComebackPhase;
 
 impl Data {
     /// Returns the first violated invariant of the shard's retention. It reads every claim that the shard owns.

@@ -6,18 +6,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::cluster::deadlines::{GraceGroup, SlotDeadlines, TimeLeft};
-use crate::cluster::slots::{SessionNode, Slot, SlotTable};
-use crate::expiry::{Deadlines, Obstacles};
-use crate::limits::{self, ClientTimes};
-use crate::machine::{Instant, Now};
-use crate::meta::membership::AbsentNode;
-use crate::model::names::{ClientClass, DataInfoId, Incarnation, NodeId};
-use crate::model::publisher::Holder;
+use rollcall_cluster::deadlines::{GraceGroup, SlotDeadlines, TimeLeft};
+use rollcall_cluster::slots::{SessionNode, Slot, SlotTable};
+use rollcall_meta_core::membership::AbsentNode;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{ClientClass, DataInfoId, Incarnation, NodeId};
+use rollcall_protocol::model::publisher::Holder;
 
 use super::comeback::Comeback;
 use crate::data::datum::Datum;
 use crate::data::store::DatumStore;
+use crate::expiry::{Deadlines, Obstacles};
+use crate::limits::{self, ClientTimes};
 
 /// When the claims without a live session expire.
 #[derive(Debug, Default)]

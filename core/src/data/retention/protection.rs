@@ -9,17 +9,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::cluster::exchange::Removal;
-use crate::history::{Cause, HintKind};
-use crate::limits;
-use crate::machine::{Instant, Now};
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::stats::Stats;
+use rollcall_cluster::exchange::Removal;
+use rollcall_cluster::history::{Cause, HintKind};
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
 
 use crate::data::ShardWriter;
 use crate::data::claims::ListChange;
 use crate::data::datum::Datum;
 use crate::data::topology::Topology;
+use crate::limits;
 
 /// The holds of one shard.
 #[derive(Debug, Default)]

@@ -3,10 +3,10 @@
 //! Subscribers may hold other content under the replayed versions. A single node therefore scans its lists and gives
 //! each a new version. In a cluster, the takeover of each slot does that.
 
-use crate::data::store::DatumStore;
-use crate::model::version::DatumVersion;
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::withheld::WithheldLists;
+use crate::data::store::DatumStore;
 
 /// What remains to be done after the load of an incomplete journal.
 #[derive(Debug)]

@@ -4,12 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::history::Cause;
-use crate::limits;
-use crate::machine::{Instant, Now};
-use crate::model::clients::ClientSelector;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::Publisher;
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::Publisher;
 
 use super::comeback::ComebackPhase;
 use super::countdowns;
@@ -20,6 +19,7 @@ use crate::data::journal::replay::ReplayedService;
 use crate::data::outbox::PendingInterest;
 use crate::data::topology::Topology;
 use crate::data::{ShardState, ShardWriter};
+use crate::limits;
 
 /// Loads replayed services into a shard. Their publishers await their clients for `grace`.
 pub(in crate::data) fn restore(

@@ -1,13 +1,13 @@
 //! Ends the grace period of publishers whose access key no longer allows them. They have no session
 //! that could remove them.
 
-use crate::cluster::exchange::Removal;
-use crate::gateway::KeyChange;
-use crate::history::Cause;
-use crate::machine::Now;
+use rollcall_cluster::exchange::Removal;
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::machine::Now;
 
 use crate::data::ShardWriter;
 use crate::data::topology::Topology;
+use crate::gateway::KeyChange;
 
 /// Removes the claims that `change` ends and that were restored from a journal, or whose session is
 /// down.

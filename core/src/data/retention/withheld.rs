@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, NodeCore};
+use rollcall_protocol::model::version::DatumVersion;
+
 use crate::data::outbox::PendingInterest;
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{DataInfoId, NodeCore};
-use crate::model::version::DatumVersion;
 
 /// The sessions that requested a list, with the version that each has.
 pub(super) type ListWaiters = BTreeMap<NodeCore, DatumVersion>;

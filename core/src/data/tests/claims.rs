@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use rollcall_cluster::exchange::{Batch, BatchVerdict, Denial, Removal, ToData, ToSession, Token};
+use rollcall_protocol::model::names::{ConnectId, NodeId, RegisterId};
+use rollcall_protocol::model::publisher::{Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
+
 use super::{TestShard, closed, connect_id, id, publisher, unregistered};
-use crate::cluster::exchange::{Batch, BatchVerdict};
-use crate::cluster::exchange::{Denial, Removal, ToData, ToSession, Token};
 use crate::limits::LIST_PROTECTION_PERIOD;
-use crate::model::names::{ConnectId, NodeId, RegisterId};
-use crate::model::publisher::{Precedence, Publisher};
-use crate::model::version::DatumVersion;
 
 /// A claim from a session on `node`, with the given client timestamp and connection stamp.
 fn claim(node: u64, version: i64, timestamp: i64, stamp: u64, text: &str) -> Publisher {
@@ -82,7 +82,7 @@ fn the_next_claim_is_listed_in_the_same_change() {
     let new = claim(2, 2, 9, 9, "two");
     shard.put(claim(1, 2, 5, 5, "two, too"));
     shard.put(claim(2, 2, 9, 9, "two"));
-    shard.interest(super::SESSION, crate::model::version::DatumVersion::UNKNOWN);
+    shard.interest(super::SESSION, rollcall_protocol::model::version::DatumVersion::UNKNOWN);
     shard.turn();
 
     shard.remove("a", ended(&new));

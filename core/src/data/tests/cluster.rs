@@ -15,26 +15,27 @@ mod power_loss;
 mod repairs;
 mod sessions;
 
+use rollcall_cluster::digest::{ClaimDigest, SlotDigests};
+use rollcall_cluster::exchange::{Removal, ToData, ToSession, Token};
+use rollcall_cluster::link::Roles;
+use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::resync::{Resync, VisibleList};
+use rollcall_cluster::slots::{
+    Completeness, NodeState, OwnerReport, PreviousReplica, SessionNode, Slot, SlotFollower,
+    SlotRow, SlotTable, SlotTableNode, TableVersion,
+};
+use rollcall_protocol::machine::{Instant, Machine, Now};
+use rollcall_protocol::model::names::{CoreId, Incarnation, NodeCore, NodeId, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::tables::Seed;
+
 use super::journal::{JournaledShard, ShardTestDisk, replay};
 use super::{id, order, publisher};
-use crate::cluster::digest::{ClaimDigest, SlotDigests};
-use crate::cluster::exchange::{Removal, ToData, ToSession, Token};
-use crate::cluster::link::Roles;
-use crate::cluster::peer_message::{PeerMessage, PeerPayload};
-use crate::cluster::resync::{Resync, VisibleList};
-use crate::cluster::slots::{
-    Completeness, NodeState, PreviousReplica, SessionNode, Slot, SlotFollower, SlotRow, SlotTable,
-    SlotTableNode, TableVersion,
-};
 use crate::data::journal::Journal;
 use crate::data::journal::replay::ReplayedService;
-use crate::data::{Data, DataReport, Effect, Event, OwnerReport, ShardIdentity};
+use crate::data::{Data, DataReport, Effect, Event, ShardIdentity};
 use crate::limits;
-use crate::machine::{Instant, Machine, Now};
-use crate::model::names::{CoreId, Incarnation, NodeCore, NodeId, RegisterId};
-use crate::model::publisher::{Holder, Publisher};
-use crate::model::version::DatumVersion;
-use crate::support::tables::Seed;
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);

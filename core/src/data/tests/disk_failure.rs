@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use rollcall_protocol::model::disk::JournalFile;
+
 use super::journal::{BOOT, JournaledShard, replay};
 use super::*;
 use crate::data::DataReport;
-use crate::data::journal::{Durability, JournalFile};
+use crate::data::journal::Durability;
 
 /// The largest publisher that fits in a frame.
 fn large(register_id: &str) -> Publisher {

@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::disk::{DiskFailure, DiskOperation, DiskQueue, JournalFile};
+use rollcall_protocol::model::names::Interner;
+
 use super::*;
 use crate::data::DataReport;
 use crate::data::journal::manifest::Manifest;
 use crate::data::journal::replay::{Replay, Replayed};
 use crate::data::journal::segment::{ExpectedSegment, Scanned, Scanner, Tail};
-use crate::data::journal::{
-    DiskFailure, DiskOperation, DiskQueue, Durability, ExistingLog, JournalFile, JournalOptions,
-};
-use crate::model::clients::ClientSelector;
-use crate::model::names::Interner;
+use crate::data::journal::{Durability, ExistingLog, JournalOptions};
 
 /// The files in the page cache, and on stable storage.
 #[derive(Clone)]

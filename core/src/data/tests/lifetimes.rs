@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use rollcall_protocol::instance_text::has_unavailable;
+use rollcall_protocol::model::lifetime::{Lifetime, Seconds};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::nacos::Instance;
+
 use super::journal::JournaledShard;
 use super::{id, publisher};
-use crate::model::lifetime::{Lifetime, Seconds};
-use crate::model::publisher::Publisher;
-use crate::protocol::instance_text::has_unavailable;
-use crate::protocol::nacos::Instance;
 
 fn seconds(count: u64) -> Seconds {
     Duration::from_secs(count).into()

@@ -1,8 +1,9 @@
 //! What a shard with a small memory budget remembers of services that are gone.
 
+use rollcall_protocol::support::budget::MemoryBudget;
+
 use super::*;
 use crate::data::journal::replay::ReplayedService;
-use crate::support::budget::MemoryBudget;
 
 const BUDGET: usize = 4 << 20;
 const SERVICES: usize = 5_000;

@@ -1,8 +1,9 @@
 //! A persistent instance that both its owner and an earlier home publish.
 
+use rollcall_cluster::history::Cause;
+
 use super::*;
 use crate::gateway::stored::{Author, InstanceChange, InstanceKey, RegisteredInstance};
-use crate::history::Cause;
 
 #[test]
 fn a_late_removal_spares_the_next_registration_that_a_home_has_published() {

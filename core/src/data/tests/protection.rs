@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
+use rollcall_cluster::exchange::{DatumChange, ToSession};
+use rollcall_protocol::model::version::DatumVersion;
+
 use super::{SESSION, TestShard, closed, publisher, unregistered};
-use crate::cluster::exchange::{DatumChange, ToSession};
 use crate::limits::LIST_PROTECTION_PERIOD;
-use crate::model::version::DatumVersion;
 
 const MS: Duration = Duration::from_millis(1);
 

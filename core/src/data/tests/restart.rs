@@ -3,13 +3,14 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::{RegisterId, RegistrationOwner};
+
 use super::journal::{BOOT, JournaledShard, ShardTestDisk, now, replay};
 use super::{closed, publisher};
 use crate::data::journal::Durability;
 use crate::data::{DataReport, Event};
 use crate::limits;
-use crate::model::clients::ClientSelector;
-use crate::model::names::{RegisterId, RegistrationOwner};
 
 #[test]
 fn a_killed_node_serves_the_same_lists_under_the_same_versions() {

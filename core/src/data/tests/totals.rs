@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::cluster::slots::{Slot, SlotCount};
+use rollcall_cluster::slots::{Slot, SlotCount};
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::overrides::{effective_instances, listed_instances};
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId, mix};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::nacos::Visibility;
+use rollcall_protocol::support::tables::Seed;
+
 use crate::data::store::DatumStore;
-use crate::meta::MetaState;
-use crate::meta::overrides::{effective_instances, listed_instances};
-use crate::model::lifetime::Registered;
-use crate::model::names::{DataInfoId, RegisterId, mix};
-use crate::model::publisher::Publisher;
-use crate::protocol::nacos::Visibility;
 use crate::query::totals::{RegistryTotals, TotalsQuery};
-use crate::support::tables::Seed;
 
 const SLOTS: SlotCount = SlotCount::new(2);
 const IDS: [&str; 4] = ["bolt", "other", "a#1#DEFAULT", "a#1+1#DEFAULT"];

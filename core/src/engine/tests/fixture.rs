@@ -6,25 +6,28 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::exchange::ToData;
-use crate::cluster::link::{HEADER_BYTES, Roles};
-use crate::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
-use crate::cluster::slots::{
-    NodeState, SessionNode, SlotRow, SlotTable, SlotTableNode, TableVersion,
+use rollcall_cluster::exchange::ToData;
+use rollcall_cluster::link::{HEADER_BYTES, Roles};
+use rollcall_cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
+use rollcall_cluster::slots::{
+    NodeState, OwnerReport, SessionNode, SlotRow, SlotTable, SlotTableNode, TableVersion,
 };
+use rollcall_meta_core::overrides::Ending;
+use rollcall_protocol::bolt::{self, Decoded};
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{
+    ConnectId, CoreId, DataInfoId, Incarnation, Name, NodeCore, NodeId,
+};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::sofa::{Boxes, ReceivedConfigData, ReceivedData, received_config_data};
+use rollcall_protocol::support::tables::Seed;
+
 use crate::data::journal::Journal;
-use crate::data::{self, Data, OwnerReport};
+use crate::data::{self, Data};
 use crate::engine::{ClientEffect, Engine, EngineOptions, FederationEffect, Observer};
-use crate::machine::{Instant, Now};
-use crate::meta::overrides::Ending;
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, Name, NodeCore, NodeId};
-use crate::model::version::DatumVersion;
-use crate::protocol::bolt::{self, Decoded};
-use crate::protocol::sofa::{Boxes, ReceivedConfigData, ReceivedData, received_config_data};
 use crate::session::core_message::{CoreMessage, ToSocket};
 use crate::session::response::ClientResponse;
 use crate::session::{Event, Session, SessionIdentity, SessionOptions};
-use crate::support::tables::Seed;
 
 const START: Now = Now { monotonic: Instant(1_000_000_000), wall_ms: 1_800_000_000_000 };
 

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use rollcall_cluster::replication::ToReplica;
+use rollcall_cluster::slots::{OwnerReport, SlotFollower, SlotRow, SlotTableNode, TableVersion};
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::names::mix;
+use rollcall_protocol::model::publisher::Publisher;
+
 use super::fixture::{TestEngines, member};
 use super::*;
-use crate::cluster::replication::ToReplica;
-use crate::cluster::slots::{OwnerReport, SlotFollower, SlotRow, SlotTableNode, TableVersion};
-use crate::model::boxes::Boxes;
-use crate::model::names::mix;
-use crate::model::publisher::Publisher;
 use crate::session::request::{BatchInstance, BatchRequest};
 use crate::session::response::ClientResponse;
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::meta::config_store::{
+use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigEntry, ConfigKey, ConfigStore, KeptAttributes, in_batches,
 };
 
@@ -91,8 +91,9 @@ impl ImportPlan {
 
 #[cfg(test)]
 mod tests {
+    use rollcall_meta_core::config_store::{ConfigAttributes, ConfigKey};
+
     use super::*;
-    use crate::meta::config_store::{ConfigAttributes, ConfigKey};
 
     fn entry(data_id: &str, content: &str) -> Arc<ConfigEntry> {
         let key = ConfigKey::new("", "DEFAULT_GROUP", data_id).unwrap();

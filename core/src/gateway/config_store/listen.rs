@@ -3,14 +3,15 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::auth::Permission;
-use crate::gateway::{Caller, ConfigGrant, Guard, Refusal, RefusalKind};
-use crate::limits;
-use crate::meta::config_store::{ConfigEntry, ConfigKey, ConfigStore, GrayClient};
-use crate::meta::namespaces::DEFAULT_ALIASES;
-use crate::protocol::nacos::config_store::{ConfigName, ListenedConfig};
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, ConfigStore, GrayClient};
+use rollcall_meta_core::namespaces::DEFAULT_ALIASES;
+use rollcall_protocol::nacos::config_store::{ConfigName, ListenedConfig};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::key_in;
+use crate::gateway::{Caller, ConfigGrant, Guard};
+use crate::limits;
 
 /// The MD5 of no bytes. Some SDKs send it for an entry that does not exist.
 const EMPTY_MD5: &str = "d41d8cd98f00b204e9800998ecf8427e";

@@ -18,17 +18,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::auth::Permission;
-use crate::gateway::cut_offs::{AccessLoss, ClientAccess};
-use crate::gateway::{ConfigGrant, Guard, Principal, Refusal, RefusalKind};
-use crate::limits;
-use crate::machine::Instant;
-use crate::meta::config_store::{ConfigEntry, ConfigKey, ConfigStore, GrayClient};
-use crate::model::listeners::{GrayListeners, ListenerList, ListenerRow, ListenerState};
-use crate::model::names::{ConnectId, Name};
-use crate::protocol::nacos::config_store::ConfigName;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, ConfigStore, GrayClient};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::listeners::{
+    GrayListeners, ListenerList, ListenerRow, ListenerState,
+};
+use rollcall_protocol::model::names::{ConnectId, Name};
+use rollcall_protocol::nacos::config_store::ConfigName;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::listen::{ListenKey, ListenRequest, Spelling, md5_for, normalized, too_many_for_client};
+use crate::gateway::cut_offs::{AccessLoss, ClientAccess};
+use crate::gateway::{ConfigGrant, Guard, Principal};
+use crate::limits;
 
 /// A client that listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::gateway::{Refusal, check_name};
-use crate::meta::config_store::{ConfigEntry, ConfigStore, DEFAULT_NAMESPACE};
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigStore, DEFAULT_NAMESPACE};
+use rollcall_protocol::refusal::Refusal;
 
 use super::kind_of;
+use crate::gateway::check_name;
 
 /// What examining the names of an entry costs, in bytes of content.
 const ENTRY_COST_BYTES: usize = 256;

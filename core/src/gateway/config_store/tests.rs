@@ -1,11 +1,12 @@
 //! Tests of the checks of requests, and helpers for the tests of the listeners.
 
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, Permission};
+use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
+
 use super::*;
-use crate::auth::{ANONYMOUS, AccessKey, AdminRole, Permission};
 use crate::gateway::tests::{caller, guard, key};
 use crate::gateway::{Caller, Guard};
 use crate::limits;
-use crate::meta::config_store::DEFAULT_NAMESPACE;
 
 pub(super) fn name(data_id: &str, tenant: &str) -> ConfigName {
     ConfigName { data_id: data_id.to_owned(), group: "G".to_owned(), tenant: tenant.to_owned() }

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use crate::meta::MetaState;
-use crate::meta::address_lists::AddressList;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::address_lists::AddressList;
 
 /// The client addresses that operators have singled out.
 #[derive(Clone, Debug, Default)]

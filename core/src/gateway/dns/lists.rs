@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use hickory_proto::rr::RecordType;
+use rollcall_protocol::dns::answer::{ClientZone, DnsAnswer};
+use rollcall_protocol::dns::authority::DnsAuthority;
+use rollcall_protocol::dns::providers::DnsProviders;
+use rollcall_protocol::dns::response::DnsResponse;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::tables::Seed;
 
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::version::DatumVersion;
-use crate::protocol::dns::answer::{ClientZone, DnsAnswer};
-use crate::protocol::dns::authority::DnsAuthority;
-use crate::protocol::dns::providers::DnsProviders;
-use crate::protocol::dns::response::DnsResponse;
-use crate::support::tables::Seed;
 
 /// A subscription to the JSON list of a service that must begin or end.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_protocol::dns::rate_limit::RateWindow;
+use rollcall_protocol::dns::search::{NameMatch, NameSearch};
+use rollcall_protocol::machine::Instant;
+
 use crate::limits;
-use crate::machine::Instant;
-use crate::protocol::dns::rate_limit::RateWindow;
-use crate::protocol::dns::search::{NameMatch, NameSearch};
 
 /// The search results of one core.
 #[derive(Debug, Default)]

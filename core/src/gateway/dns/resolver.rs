@@ -14,16 +14,17 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use rollcall_protocol::dns::rate_limit::{DnsRateLimiter, RateWindow};
+use rollcall_protocol::dns::search::{NameMatch, NameSearch};
+use rollcall_protocol::dns::target::ServiceName;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::refusal::Refusal;
+use rollcall_protocol::support::tables::Seed;
+
 use super::lists::{ListCache, ListStatus};
 use super::matches::MatchCache;
-use crate::gateway::Refusal;
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::DataInfoId;
-use crate::protocol::dns::rate_limit::{DnsRateLimiter, RateWindow};
-use crate::protocol::dns::search::{NameMatch, NameSearch};
-use crate::protocol::dns::target::ServiceName;
-use crate::support::tables::Seed;
 
 /// Checks whether DNS clients may see a service. It is asked for every question, so a lost
 /// permission takes effect at once.

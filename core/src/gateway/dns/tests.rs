@@ -10,17 +10,17 @@ use hickory_proto::op::Message;
 use hickory_proto::op::ResponseCode::{self, NXDomain, NoError, Refused, ServFail};
 use hickory_proto::rr::Record;
 use hickory_proto::rr::RecordType::{self, A, AAAA, ANY, MX, NS, SOA, SRV, TXT};
+use rollcall_protocol::dns::names::hash;
+use rollcall_protocol::dns::search::NameMatcher;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::tables::Seed;
 use serde_json::json;
 
 use super::*;
-use crate::gateway::{Refusal, RefusalKind};
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::version::DatumVersion;
-use crate::protocol::dns::names::hash;
-use crate::protocol::dns::search::NameMatcher;
-use crate::support::tables::Seed;
 
 /// A server, and the registry and the client around it.
 struct World {

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_protocol::dns::response::ResponseRoom;
+use rollcall_protocol::dns::search::NameSearch;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::support::address_key::AddressKey;
+
 use super::resolver::Awaited;
 use crate::limits;
-use crate::machine::Instant;
-use crate::protocol::dns::response::ResponseRoom;
-use crate::protocol::dns::search::NameSearch;
-use crate::support::address_key::AddressKey;
 
 /// The origin of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

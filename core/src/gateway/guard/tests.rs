@@ -2,13 +2,15 @@
 
 mod logins;
 
+use rollcall_cluster::link::Secret;
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::auth::{AccessKey, Pattern};
+use rollcall_meta_core::centers::Center;
+use rollcall_protocol::nacos::ServiceSettings;
+use rollcall_protocol::sofa::Signer;
+
 use super::*;
-use crate::auth::{AccessKey, Pattern, Signer};
-use crate::cluster::link::Secret;
 use crate::gateway::{KeyChange, Protocol};
-use crate::meta::MetaCommand;
-use crate::meta::centers::Center;
-use crate::protocol::nacos::ServiceSettings;
 
 const NOW_MS: u64 = 1_800_000_000_000;
 

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::gateway::{Refusal, RefusalKind};
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::NodeId;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::event::LeaseEffect;
 use super::key::LeaseKey;
 use super::lease::SharedState;
 use super::message::LeaseWrite;
+use crate::limits;
 
 /// A client's request that awaits the response of its home.
 #[derive(Debug)]

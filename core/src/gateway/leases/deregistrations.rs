@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::gateway::homes::Homes;
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::NodeId;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 use super::calls::Call;
 use super::event::LeaseEffect;
 use super::message::{CallId, LeaseContent, LeaseWrite};
 use super::request::{LeaseAction, LeaseReply};
 use super::{Effects, Leases};
+use crate::gateway::homes::Homes;
+use crate::limits;
 
 #[derive(Debug, Default)]
 pub(super) struct Deregistrations {

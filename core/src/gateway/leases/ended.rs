@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bincode::Options;
+use rollcall_protocol::support::budget::RemovalAllowance;
 use sha2::{Digest, Sha256};
 
-use crate::limits;
-use crate::support::budget::RemovalAllowance;
-
 use super::key::LeaseKey;
+use crate::limits;
 
 /// Stands for a key in constant space. It is cryptographic, because clients choose the names.
 type KeyDigest = [u8; 32];

@@ -3,17 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::link::PeerSilence;
-use crate::cluster::load::LoadSigns;
-use crate::gateway::homes::Homes;
-use crate::gateway::{Caller, Refusal};
-use crate::history::Cause;
-use crate::model::lifetime::Lifetime;
-use crate::model::names::{CoreId, NodeId};
+use rollcall_cluster::history::Cause;
+use rollcall_cluster::link::PeerSilence;
+use rollcall_cluster::load::LoadSigns;
+use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::names::{CoreId, NodeId};
+use rollcall_protocol::refusal::Refusal;
 
 use super::key::{LeaseClient, LeaseKey};
 use super::message::{CallId, LeaseContent, LeaseMessage};
 use super::request::{LeaseReply, LeaseRequest};
+use crate::gateway::Caller;
+use crate::gateway::homes::Homes;
 
 /// An input of [`super::Leases`].
 #[derive(Debug)]

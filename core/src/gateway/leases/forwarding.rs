@@ -1,15 +1,15 @@
 //! Forwards a client's request to the home of its lease, and serves it on this node if the home has failed.
 
-use crate::gateway::{Refusal, RefusalKind};
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::NodeId;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::calls::{Call, ForwardedWrite, too_many_requests};
 use super::event::LeaseEffect;
 use super::message::{LeaseContent, LeaseWrite};
 use super::request::{LeaseAction, LeaseReply};
 use super::{Effects, Leases};
+use crate::limits;
 
 impl Leases {
     pub(super) fn on_request(

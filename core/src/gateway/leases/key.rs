@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
+use rollcall_protocol::json;
+use rollcall_protocol::model::names::{DataInfoId, OwnerTag, RegisterId};
+use rollcall_protocol::nacos::{placeholder, register_id_at};
 use serde::{Deserialize, Serialize};
 
+use super::request::{LeaseAction, LeaseRequest};
 use crate::gateway::Caller;
 use crate::gateway::homes::LeaseSubject;
-use crate::model::names::{DataInfoId, OwnerTag, RegisterId};
-use crate::protocol::json;
-use crate::protocol::nacos::{placeholder, register_id_at};
-
-use super::request::{LeaseAction, LeaseRequest};
 
 /// One owner's subject. Its leases are published on one virtual connection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -44,16 +44,16 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::gateway::Caller;
-use crate::gateway::homes::Placement;
-use crate::history::Cause;
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::OwnerTag;
-use crate::model::traffic::ClientTraffic;
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::OwnerTag;
+use rollcall_protocol::model::traffic::ClientTraffic;
 
 use super::message::LeaseOffer;
 use super::request::LeaseTerms;
+use crate::gateway::Caller;
+use crate::gateway::homes::Placement;
+use crate::limits;
 use sharing::Sharing;
 use text::Dispute;
 

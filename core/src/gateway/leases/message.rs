@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bincode::Options;
+use rollcall_protocol::model::names::NodeCore;
+use rollcall_protocol::refusal::Refusal;
 use serde::{Deserialize, Serialize};
-
-use crate::gateway::homes::LeaseSubject;
-use crate::gateway::{Caller, Refusal};
-use crate::limits;
-use crate::model::names::NodeCore;
 
 use super::key::LeaseKey;
 use super::request::{LeaseAction, LeaseReply, LeaseRequest, LeaseTerms};
+use crate::gateway::Caller;
+use crate::gateway::homes::LeaseSubject;
+use crate::limits;
 
 /// Enough for most heartbeats.
 const USUAL_MESSAGE_BYTES: usize = 256;

@@ -1,7 +1,6 @@
 //! Sends the offers of leases, and releases the registrations that wait for their copies.
 
-use crate::limits;
-use crate::machine::Instant;
+use rollcall_protocol::machine::Instant;
 
 use super::calls::Call;
 use super::event::LeaseEffect;
@@ -10,6 +9,7 @@ use super::lease::SharedState;
 use super::message::LeaseContent;
 use super::table::OutgoingOffer;
 use super::{Effects, Leases};
+use crate::limits;
 
 impl Leases {
     pub(super) fn has_room_for_offers(&self) -> bool {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::link::PeerSilence;
-use crate::cluster::load::LoadSigns;
+use rollcall_cluster::link::PeerSilence;
+use rollcall_cluster::load::LoadSigns;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
+
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::NodeId;
 
 /// What the lease machine knows about the other nodes, and the delays of renewals.
 #[derive(Debug, Default)]

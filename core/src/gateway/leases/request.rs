@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::traffic::ClientTraffic;
+use rollcall_protocol::nacos::Instance;
+use rollcall_protocol::nacos::instance::is_marked_unhealthy;
+use rollcall_protocol::nacos::timers::HeartbeatTimer;
 use serde::{Deserialize, Serialize};
 
 use crate::gateway::homes::LeaseSubject;
 use crate::limits;
-use crate::model::lifetime::Lifetime;
-use crate::model::names::DataInfoId;
-use crate::model::traffic::ClientTraffic;
-use crate::protocol::nacos::Instance;
-use crate::protocol::nacos::instance::is_marked_unhealthy;
-use crate::protocol::nacos::timers::HeartbeatTimer;
 
 /// What a lease publishes, and how long it lasts without a renewal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,14 +1,14 @@
 //! Sends lease messages with a timeout, and passes each request, response and timeout to its handler.
 
-use crate::gateway::{Refusal, RefusalKind};
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::NodeId;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::calls::Call;
 use super::event::LeaseEffect;
 use super::message::{CallId, LeaseContent, LeaseMessage, OfferOutcome};
 use super::{Effects, Leases};
+use crate::limits;
 
 impl Leases {
     /// Sends a request to a node, which may be this one.

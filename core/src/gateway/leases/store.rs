@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::machine::Instant;
-use crate::model::names::OwnerTag;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::OwnerTag;
 
 use super::key::{LeaseClient, LeaseKey};
 use super::lease::Lease;

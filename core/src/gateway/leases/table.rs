@@ -10,13 +10,11 @@ mod timers;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use crate::gateway::homes::{HomeCandidate, Homes};
-use crate::gateway::{Caller, Refusal};
-use crate::history::Cause;
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{DataInfoId, NodeId};
-use crate::model::traffic::ClientTraffic;
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::model::traffic::ClientTraffic;
+use rollcall_protocol::refusal::Refusal;
 
 use super::Effects;
 use super::ended::EndedLeases;
@@ -26,6 +24,9 @@ use super::lease::{Freshness, Publication};
 use super::message::{CallId, LeaseContent, LeaseOffer};
 use super::request::LeaseReply;
 use super::store::LeaseStore;
+use crate::gateway::Caller;
+use crate::gateway::homes::{HomeCandidate, Homes};
+use crate::limits;
 use publishes::PendingPublish;
 use timers::LeaseTimers;
 

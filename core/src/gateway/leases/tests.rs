@@ -4,12 +4,13 @@ mod cluster;
 mod homes;
 mod overload;
 
-use crate::gateway::{Principal, Protocol, Refusal, RefusalKind};
-use crate::history::Cause;
-use crate::model::names::NodeId;
-use crate::protocol::nacos::Instance;
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::model::names::NodeId;
+use rollcall_protocol::nacos::Instance;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::*;
+use crate::gateway::{Principal, Protocol};
 use cluster::TestCluster;
 
 const REGISTERED: LeaseReply = LeaseReply::Registered { interval_ms: 5_000 };

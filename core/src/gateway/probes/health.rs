@@ -1,8 +1,9 @@
 //! The health of one instance. It changes after several probes agree, or at once if the instance
 //! itself refuses a probe.
 
+use rollcall_protocol::model::probe::ProbeResult;
+
 use crate::limits;
-use crate::model::probe::ProbeResult;
 
 /// What the probes of an instance have shown.
 #[derive(Clone, Copy, Debug, Default)]

@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use crate::model::names::NodeId;
-use crate::support::networks::Networks;
+use rollcall_protocol::model::names::NodeId;
+use rollcall_protocol::support::networks::Networks;
 
 use super::node_ports::NodePorts;
 

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use crate::limits;
-use crate::machine::Instant;
+use rollcall_protocol::machine::Instant;
 
 use super::shares::ProbeShares;
+use crate::limits;
 
 /// The due times of the probed instances, which are identified by `K`.
 #[derive(Debug)]

@@ -3,11 +3,11 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::auth::Permission;
 use crate::gateway::{Caller, Grant, Guard, Principal, Protocol};
-use crate::model::names::{DataInfoId, NodeId};
 
 /// The client that stored an instance or a setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

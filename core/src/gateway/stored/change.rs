@@ -1,8 +1,8 @@
 //! What the listing passes to the data shard of its core.
 
-use crate::history::Cause;
-use crate::model::boxes::Boxes;
-use crate::model::names::{DataInfoId, Name, RegisterId};
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::names::{DataInfoId, Name, RegisterId};
 
 /// Identifies a persistent instance in the lists.
 #[derive(Clone, Debug, PartialEq, Eq)]

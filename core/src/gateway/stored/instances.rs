@@ -6,13 +6,14 @@
 //! As in Nacos, the cluster is not part of an instance's identity. It is part of the id, where older
 //! releases expect it, so an instance that changes its cluster moves to another id.
 
-use crate::gateway::{Guard, KeyChange, Refusal, RefusalKind};
-use crate::limits;
-use crate::meta::MetaState;
-use crate::model::names::DataInfoId;
-use crate::protocol::nacos::PersistentInstance;
+use rollcall_meta_core::MetaState;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::PersistentInstance;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::author::Author;
+use crate::gateway::{Guard, KeyChange};
+use crate::limits;
 
 /// A stored instance.
 #[derive(Clone, Debug, PartialEq)]

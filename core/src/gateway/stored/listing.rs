@@ -7,18 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Bound;
 
-use crate::auth::AccessKey;
-use crate::gateway::Guard;
-use crate::gateway::probes::{
-    ProbeHealth, ProbePolicy, ProbeResult, ProbeSchedule, ProbeShares, SkipReason,
-};
-use crate::history::Cause;
-use crate::limits;
-use crate::machine::Instant;
-use crate::meta::MetaState;
-use crate::model::names::{DataInfoId, Name};
-use crate::protocol::nacos::settings::InstanceCheck;
-use crate::protocol::nacos::{
+use rollcall_cluster::history::Cause;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::auth::AccessKey;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, Name};
+use rollcall_protocol::model::probe::ProbeResult;
+use rollcall_protocol::nacos::settings::InstanceCheck;
+use rollcall_protocol::nacos::{
     Instance, PersistentInstance, ServiceSettings, Visibility, register_id,
 };
 
@@ -26,6 +22,9 @@ use super::author::Author;
 use super::change::{InstanceChange, InstanceKey, RegisteredInstance};
 use super::instances::{AddressRecords, InstanceRecord};
 use super::settings::SettingsRecord;
+use crate::gateway::Guard;
+use crate::gateway::probes::{ProbeHealth, ProbePolicy, ProbeSchedule, ProbeShares, SkipReason};
+use crate::limits;
 
 const GROUPS: [&str; 2] = [PersistentInstance::STORAGE_GROUP, ServiceSettings::STORAGE_GROUP];
 

@@ -6,16 +6,16 @@
 
 use std::sync::Arc;
 
+use rollcall_meta_core::MetaState;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::ServiceSettings;
+use rollcall_protocol::nacos::settings::{InstanceCheck, SettingsEdit};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde::{Deserialize, Serialize};
-
-use crate::gateway::{Guard, Refusal, RefusalKind};
-use crate::meta::MetaState;
-use crate::model::names::DataInfoId;
-use crate::protocol::nacos::ServiceSettings;
-use crate::protocol::nacos::settings::{InstanceCheck, SettingsEdit};
 
 use super::author::Author;
 use super::instances::InstanceRecord;
+use crate::gateway::Guard;
 
 /// The stored value.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

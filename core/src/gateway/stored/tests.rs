@@ -3,19 +3,22 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::*;
-use crate::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern};
-use crate::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy, ProbeResult};
-use crate::gateway::{Guard, Principal, RefusalKind};
-use crate::history::Cause;
-use crate::limits;
-use crate::machine::Instant;
-use crate::meta::{MetaCommand, MetaState, OffClient};
-use crate::model::names::{DataInfoId, NodeId};
-use crate::protocol::nacos::settings::{InstanceCheck, SettingsEdit};
-use crate::protocol::nacos::{
+use rollcall_cluster::history::Cause;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern};
+use rollcall_meta_core::{MetaCommand, MetaState, OffClient};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::model::probe::ProbeResult;
+use rollcall_protocol::nacos::settings::{InstanceCheck, SettingsEdit};
+use rollcall_protocol::nacos::{
     Instance, InstanceEdit, NacosService, PersistentInstance, ServiceSettings,
 };
+use rollcall_protocol::refusal::RefusalKind;
+
+use super::*;
+use crate::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy};
+use crate::gateway::{Guard, Principal};
+use crate::limits;
 
 const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 9));
 const AT: &str = "10.0.0.7:80";

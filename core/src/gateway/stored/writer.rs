@@ -7,19 +7,19 @@ use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::gateway::{Guard, Refusal, RefusalKind, check_name};
-use crate::limits;
-use crate::meta::state::{InstanceMemory, Quota, StorageFull};
-use crate::meta::{MetaCommand, MetaState, RegistrationSide};
-use crate::model::names::DataInfoId;
-use crate::protocol::list_size::ListScale;
-use crate::protocol::list_size::UNHEALTHY_BYTES;
-use crate::protocol::nacos::settings::SettingsEdit;
-use crate::protocol::nacos::{InstanceEdit, PersistentInstance, ServiceSettings};
+use rollcall_meta_core::state::{InstanceMemory, Quota, StorageFull};
+use rollcall_meta_core::{MetaCommand, MetaState, RegistrationSide};
+use rollcall_protocol::list_size::{ListScale, UNHEALTHY_BYTES};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::settings::SettingsEdit;
+use rollcall_protocol::nacos::{InstanceEdit, PersistentInstance, ServiceSettings};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::author::Author;
 use super::instances::{AddressRecords, InstanceRecord};
 use super::settings::SettingsRecord;
+use crate::gateway::{Guard, check_name};
+use crate::limits;
 
 /// A change that a client asks for.
 #[derive(Clone, Debug)]

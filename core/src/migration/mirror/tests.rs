@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::{Instance, placeholder};
+
 use super::{ListedInstance, Mirror, hold};
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::DataInfoId;
-use crate::protocol::nacos::{Instance, placeholder};
 
 const HOST: &str = "10.0.0.1:80";
 const UNHEALTHY: &str = "10.0.0.1:80?nacos.healthy=false";

@@ -1,10 +1,10 @@
 //! Compares the translation with messages that the encoder of release 0.7.0 has written.
 
-use crate::gateway::RefusalKind;
-use crate::gateway::leases::LeaseAction;
-use crate::model::names::{CoreId, DataInfoId, NodeCore, NodeId};
+use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeCore, NodeId};
+use rollcall_protocol::refusal::RefusalKind;
 
 use super::*;
+use crate::gateway::leases::LeaseAction;
 
 const OLD_PROTOCOLS: [u8; 2] = [10, 11];
 const STAMP: u64 = 1_800_000_000_000;

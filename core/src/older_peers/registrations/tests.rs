@@ -1,12 +1,13 @@
 //! Compares the translation with frames that the encoder and the message code of release 0.7.0 have written.
 
+use rollcall_cluster::digest::ClaimDigest;
+use rollcall_cluster::exchange::OwnerLimit;
+use rollcall_cluster::peer_message::{PeerDecoder, PeerEncoder};
+use rollcall_cluster::slots::{Epoch, Slot, TableVersion};
+use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, RegisterId};
+use rollcall_protocol::model::publisher::Publisher;
+
 use super::*;
-use crate::cluster::digest::ClaimDigest;
-use crate::cluster::exchange::OwnerLimit;
-use crate::cluster::peer_message::{PeerDecoder, PeerEncoder};
-use crate::cluster::slots::{Epoch, Slot, TableVersion};
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, RegisterId};
-use crate::model::publisher::Publisher;
 
 const DEREGISTERED: &str = "01190000030400000173010170020a06";
 const REPLACED: &str = "01190000030400000173010170000a06";

@@ -2,15 +2,14 @@
 
 use std::net::SocketAddr;
 
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::{CompactAddress, ConnectId, CoreId, Name};
 use thin_vec::ThinVec;
-
-use crate::limits;
-use crate::model::clients::ClientSelector;
-use crate::model::names::{CompactAddress, ConnectId, CoreId, Name};
 
 use super::in_flight::UnacknowledgedIds;
 use super::index::{ConnectionIndex, GroupIndex, TableIndex};
 use super::paged_slab::PagedSlab;
+use crate::limits;
 use crate::session::response::ReplyTo;
 
 /// A client connection.

@@ -5,11 +5,11 @@
 
 use std::collections::VecDeque;
 
-use crate::limits;
-use crate::model::names::{ConnectId, CoreId};
-use crate::session::event::Effect;
+use rollcall_protocol::model::names::{ConnectId, CoreId};
 
 use super::connections::ConnectionTable;
+use crate::limits;
+use crate::session::event::Effect;
 
 /// Subtracted from the credit of a core whose outbox is full. It exceeds all credit that can be returned meanwhile.
 const SUSPENSION: i64 = 1 << 48;

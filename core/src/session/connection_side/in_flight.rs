@@ -3,14 +3,13 @@
 //! A request id consists of a table position and a generation. A response that is late, repeated or
 //! from the wrong connection therefore matches no push, and is ignored.
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::version::DatumVersion;
 use slab::Slab;
-
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::version::DatumVersion;
 
 use super::index::{ConnectionIndex, GroupIndex, PushIndex, TableIndex};
 use super::intrusive_list::{IntrusiveList, ListEntry, ListLinks};
+use crate::limits;
 
 /// The low bits of a request id hold the position. The others, below the sign bit, hold the
 /// generation.

@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::history::Cause;
+use rollcall_cluster::history::Cause;
+use rollcall_meta_core::RegistrationSide;
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::model::publisher::{Precedence, Publisher};
+
+use super::index::ConnectionIndex;
+use super::{ConnectionSide, HomeMessage};
 use crate::limits;
-use crate::machine::Now;
-use crate::meta::RegistrationSide;
-use crate::model::boxes::Boxes;
-use crate::model::lifetime::Registered;
-use crate::model::names::ConnectId;
-use crate::model::publisher::{Precedence, Publisher};
 use crate::session::context::SessionContext;
 use crate::session::core_message::{
     BatchCall, GatewayOutcome, RequestOrigin, ServiceRefusal, ToHome,
@@ -17,9 +20,6 @@ use crate::session::core_message::{
 use crate::session::refusal::RefusalReason;
 use crate::session::request::{BatchInstance, BatchRequest, RegistrationInfo};
 use crate::session::response::{ClientResponse, RegistrationKind};
-
-use super::index::ConnectionIndex;
-use super::{ConnectionSide, HomeMessage};
 
 impl ConnectionSide {
     /// Builds the publisher record for the home core. Returns the response instead if the request

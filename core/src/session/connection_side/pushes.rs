@@ -25,17 +25,17 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::machine::{Instant, Now, earliest};
+use rollcall_protocol::model::names::{ConnectId, Name};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::budget::ConsumerShare;
+use rollcall_protocol::support::tables::{Seed, SeededMap};
 use slab::Slab;
 
 use crate::limits;
-use crate::machine::{Instant, Now, earliest};
-use crate::model::names::{ConnectId, Name};
-use crate::model::version::DatumVersion;
 use crate::query::topic::Projection;
 use crate::session::core_message::BodyVersions;
-use crate::stats::Stats;
-use crate::support::budget::ConsumerShare;
-use crate::support::tables::{Seed, SeededMap};
 
 pub use crate::query::topic::TopicKey;
 pub use frame::{PushContent, PushSuffix};

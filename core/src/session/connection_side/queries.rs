@@ -2,20 +2,20 @@
 
 use std::net::SocketAddr;
 
+use rollcall_protocol::bolt::Protocol;
+use rollcall_protocol::model::names::{ConnectId, Name, Scope};
+use rollcall_protocol::model::traffic::ClientTraffic;
+use rollcall_protocol::model::version::DatumVersion;
+
+use super::connections::{ClientConnection, ConnectionTable};
+use super::pushes::{PushScheduler, SubscriberGroup, SubscriberState};
 use crate::gateway;
-use crate::model::names::{ConnectId, Name, Scope};
-use crate::model::traffic::ClientTraffic;
-use crate::model::version::DatumVersion;
-use crate::protocol::bolt::Protocol;
 use crate::query::topic::{self, TopicKey};
 use crate::query::{
     Acknowledgement, ClientInfo, ConfiguratorRow, ConnectionRow, CoreCounts, PageBuilder,
     PageCursor, Query, QueryResult, RegistrationRow, ResultPage, RowSize, Selection, SubscribedRow,
     SubscriberRow,
 };
-
-use super::connections::{ClientConnection, ConnectionTable};
-use super::pushes::{PushScheduler, SubscriberGroup, SubscriberState};
 
 /// What only the transport knows about a connection.
 #[derive(Clone, Debug, Default)]

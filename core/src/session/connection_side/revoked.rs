@@ -10,12 +10,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::gateway::Revocation;
-use crate::limits;
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::session::event::Effect;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
 
 use super::connections::ClientConnection;
+use crate::gateway::Revocation;
+use crate::limits;
+use crate::session::event::Effect;
 
 /// A registration that lost its permission.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,24 +4,23 @@
 //! center's list has its own versions. A blocked client is subscribed to an empty list.
 
 use bytes::Bytes;
-
-use crate::gateway::Revocation;
-use crate::limits;
-use crate::machine::Now;
-use crate::meta::MetaState;
-use crate::model::clients::ClientSelector;
-use crate::model::names::{DataInfoId, Name, RegisterId, Scope};
-use crate::model::version::DatumVersion;
-use crate::protocol::sofa::{received_config_data, received_data};
-use crate::query::topic::{Projection, TopicKey};
-use crate::session::core_message::ServiceRefusal;
-use crate::session::refusal::RefusalReason;
-use crate::session::request::RegistrationInfo;
+use rollcall_meta_core::MetaState;
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::{DataInfoId, Name, RegisterId, Scope};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::sofa::{received_config_data, received_data};
 
 use super::connections::{ClientConnection, ConnectionTable};
 use super::index::ConnectionIndex;
 use super::pushes::{GroupKey, JoinOutcome, PushAction, PushScheduler, SubscriberState};
 use super::revoked::LostRegistration;
+use crate::gateway::Revocation;
+use crate::limits;
+use crate::query::topic::{Projection, TopicKey};
+use crate::session::core_message::ServiceRefusal;
+use crate::session::refusal::RefusalReason;
+use crate::session::request::RegistrationInfo;
 
 /// A request to start or end a subscription, in any protocol.
 pub(in crate::session) struct SubscriptionRequest {
@@ -216,7 +215,7 @@ impl SubscriptionHandler<'_> {
         let provided = meta.provided(&data_info_id);
         let version = provided.map_or(0, |provided| u64::try_from(provided.version).unwrap_or(0));
         let value = provided.and_then(|provided| {
-            crate::auth::public_value(&data_info_id, provided.value.as_ref()?)
+            rollcall_meta_core::auth::public_value(&data_info_id, provided.value.as_ref()?)
         });
         let body = Bytes::from(received_config_data::encode_body(value.as_deref()));
         let key = TopicKey { data_info_id, projection: Projection::Config };

@@ -11,16 +11,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::cluster::exchange::ToData;
-use crate::cluster::slots::{NodeState, SlotTable};
-use crate::limits;
-use crate::machine::{Instant, Now};
-use crate::meta::membership::AbsentNode;
-use crate::model::names::{DataInfoId, NodeId};
-use crate::model::version::DatumVersion;
+use rollcall_cluster::exchange::ToData;
+use rollcall_cluster::slots::{NodeState, SlotTable};
+use rollcall_meta_core::membership::AbsentNode;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::degraded::DegradedMode;
 use super::interests::{InterestAction, Interests, ListRenewal};
+use crate::limits;
 
 /// The services that gained a subscriber while some node may have served degraded lists.
 #[derive(Debug, Default)]

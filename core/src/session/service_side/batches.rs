@@ -5,18 +5,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::cluster::exchange::{BatchVerdict, Denial, ToData, Token};
-use crate::history::Cause;
+use rollcall_cluster::exchange::{BatchVerdict, Denial, ToData, Token};
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Precedence, Publisher};
+
+use super::ServiceHandler;
+use super::registrations::{InstanceRole, PendingResponse, ProposedBatch};
 use crate::limits;
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::model::publisher::{Precedence, Publisher};
 use crate::session::core_message::{
     BatchCall, CountChange, GatewayOutcome, RequestOrigin, ServiceRefusal, ToSocket,
 };
 use crate::session::refusal::RefusalReason;
-
-use super::ServiceHandler;
-use super::registrations::{InstanceRole, PendingResponse, ProposedBatch};
 
 /// What the session knows about the owner's verdict when it records a batch.
 enum Recording {

@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use crate::machine::{Instant, Now};
-use crate::model::boxes::Boxes;
-use crate::model::lifetime::Registered;
-use crate::model::names::{DataInfoId, Name, RegisterId};
-use crate::model::publisher::{Holder, Precedence, Publisher};
-use crate::session::event::CenterList;
-use crate::session::options::SessionOptions;
-use crate::support::budget::ConsumerShare;
-use crate::support::tables::Seed;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::names::{DataInfoId, Name, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::support::budget::ConsumerShare;
+use rollcall_protocol::support::tables::Seed;
 
 use super::interests::Interests;
+use crate::session::event::CenterList;
+use crate::session::options::SessionOptions;
 
 /// The lists of other data centers, for the services whose home is this core.
 #[derive(Debug)]

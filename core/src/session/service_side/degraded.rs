@@ -14,18 +14,18 @@ mod slots;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::exchange::{ToData, Token};
-use crate::cluster::slots::Slot;
-use crate::data::Data;
-use crate::limits;
-use crate::machine::{Instant, Now};
-use crate::model::names::DataInfoId;
-use crate::model::publisher::Publishers;
-use crate::model::version::{DatumVersion, DegradedIssuer};
-use crate::session::identity::SessionIdentity;
+use rollcall_cluster::exchange::{ToData, Token};
+use rollcall_cluster::slots::Slot;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::Publishers;
+use rollcall_protocol::model::version::{DatumVersion, DegradedIssuer};
 
 use super::interests::{InterestAction, Interests};
 use super::registrations::{RegistrationAction, SessionRegistrations};
+use crate::data::Data;
+use crate::limits;
+use crate::session::identity::SessionIdentity;
 use list::{DegradedList, ListSource, look_the_same};
 use slots::{DegradedSlots, SlotChanges};
 

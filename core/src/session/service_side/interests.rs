@@ -20,18 +20,18 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use crate::cluster::exchange::{DatumChange, ToData};
-use crate::cluster::resync::VisibleList;
-use crate::limits;
-use crate::machine::{Instant, Now, earliest};
-use crate::model::memory::PublisherTotals;
-use crate::model::names::{CoreId, DataInfoId};
-use crate::model::publisher::{Publisher, Publishers};
-use crate::model::version::DatumVersion;
-use crate::stats::Stats;
-use crate::support::tables::{Seed, SeededMap};
+use rollcall_cluster::exchange::{DatumChange, ToData};
+use rollcall_cluster::resync::VisibleList;
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::machine::{Instant, Now, earliest};
+use rollcall_protocol::model::memory::PublisherTotals;
+use rollcall_protocol::model::names::{CoreId, DataInfoId};
+use rollcall_protocol::model::publisher::{Publisher, Publishers};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::tables::{Seed, SeededMap};
 
 use super::service_index::ServiceIndex;
+use crate::limits;
 use crate::query::topic::Projection;
 use crate::session::core_message::ToSocket;
 use crate::session::options::SessionOptions;

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::model::version::DatumVersion;
+
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{DataInfoId, NodeId};
-use crate::model::version::DatumVersion;
 
 /// The unanswered requests of one core.
 #[derive(Debug, Default)]

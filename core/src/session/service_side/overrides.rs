@@ -3,17 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use crate::auth::Permission;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::membership::lacks_session_node;
+use rollcall_meta_core::overrides::{self, Author, Override, OverrideEnds, ServiceOverrides};
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Publisher, Publishers};
+use rollcall_protocol::model::version::DatumVersion;
+
 use crate::data::Data;
 use crate::gateway::{Guard, Principal};
 use crate::limits;
-use crate::machine::Instant;
-use crate::meta::membership::lacks_session_node;
-use crate::meta::overrides::{self, Author, Override, OverrideEnds, ServiceOverrides};
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::{Publisher, Publishers};
-use crate::model::version::DatumVersion;
-use crate::protocol::instance_text::InstanceAddress;
 use crate::session::context::SessionContext;
 use crate::session::event::Effect;
 

@@ -11,20 +11,19 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-
-use crate::cluster::resync::VisibleList;
-use crate::data::Data;
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::memory;
-use crate::model::names::{CoreId, DataInfoId};
-use crate::query::topic::{Projection, TopicKey};
-use crate::session::context::SessionContext;
-use crate::session::core_message::{BarrierResult, PinnedList, ToSocket};
+use rollcall_cluster::resync::VisibleList;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::memory;
+use rollcall_protocol::model::names::{CoreId, DataInfoId};
 
 use super::ServiceHandler;
 use super::interests::{Interests, ListRules, encode_list};
 use super::overrides::HomeOverrides;
+use crate::data::Data;
+use crate::limits;
+use crate::query::topic::{Projection, TopicKey};
+use crate::session::context::SessionContext;
+use crate::session::core_message::{BarrierResult, PinnedList, ToSocket};
 
 /// The pinned lists of the services whose home is this core.
 #[derive(Debug, Default)]

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::{ClaimEvent, ClaimReport, Denial, ToData, Token};
-use crate::gateway::Revocation;
-use crate::history::Cause;
-use crate::model::clients::ClientSelector;
-use crate::model::names::{ConnectId, CoreId, DataInfoId, RegisterId};
-use crate::model::publisher::{Precedence, Publisher};
-use crate::session::core_message::{
-    ClosedBy, CountChange, GatewayOutcome, RequestOrigin, ServiceRefusal, ToSocket,
-};
+use rollcall_cluster::exchange::{ClaimEvent, ClaimReport, Denial, ToData, Token};
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Precedence, Publisher};
 
 use super::ServiceHandler;
 use super::registrations::{PendingResponse, ResponseKind};
+use crate::gateway::Revocation;
+use crate::session::core_message::{
+    ClosedBy, CountChange, GatewayOutcome, RequestOrigin, ServiceRefusal, ToSocket,
+};
 
 impl ServiceHandler<'_> {
     pub(super) fn on_register(

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::DataInfoId;
+
+use super::interests::Interests;
+use super::registrations::SessionRegistrations;
+use super::service_index::merged;
 use crate::limits;
-use crate::model::clients::ClientSelector;
-use crate::model::names::DataInfoId;
 use crate::query::topic::{Projection, TopicKey};
 use crate::query::{
     DataInfoIdRow, PageBuilder, PageCursor, Query, QueryResult, ResultPage, Selection,
     SharedPublisher,
 };
-
-use super::interests::Interests;
-use super::registrations::SessionRegistrations;
-use super::service_index::merged;
 
 /// A read-only view of the service side.
 pub(in crate::session) struct ServiceQueries<'a> {

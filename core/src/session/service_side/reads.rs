@@ -9,17 +9,17 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::exchange::{ToData, Token};
-use crate::cluster::resync::VisibleList;
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{CoreId, DataInfoId, NodeId};
-use crate::model::version::DatumVersion;
-use crate::query::topic::TopicKey;
-use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, ToSocket};
+use rollcall_cluster::exchange::{ToData, Token};
+use rollcall_cluster::resync::VisibleList;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::ServiceHandler;
 use super::interests::WaitingRead;
+use crate::limits;
+use crate::query::topic::TopicKey;
+use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, ToSocket};
 
 /// The recent writes to watched services, and the reads that wait for an owner.
 #[derive(Debug, Default)]

@@ -8,16 +8,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::cluster::exchange::ToData;
-use crate::data::Data;
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::DataInfoId;
-use crate::model::version::DatumVersion;
-use crate::session::event::Effect;
+use rollcall_cluster::exchange::ToData;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::degraded::DegradedMode;
 use super::interests::{InterestAction, Interests};
+use crate::data::Data;
+use crate::limits;
+use crate::session::event::Effect;
 
 /// The services whose overrides or settings have changed recently.
 #[derive(Debug, Default)]

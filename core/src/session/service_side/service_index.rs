@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use crate::model::names::DataInfoId;
+use rollcall_protocol::model::names::DataInfoId;
 
 /// Services in ring order. The order of a hash table changes when it grows. This index changes only
 /// when a service is added or removed.

@@ -1,25 +1,19 @@
 //! The state of the service side, which it lends to a [`ServiceHandler`] for each event.
 
-use crate::auth::AccessKey;
-
-use crate::cluster::lagging_peer::LaggingPeer;
-use crate::cluster::peer_message::RetainedPuts;
-use crate::machine::{Instant, Now, earliest};
-use crate::meta::cluster_settings::absent_nodes_id;
-use crate::meta::membership::failed_session_nodes;
-use crate::meta::{overrides, time_scale};
-use crate::model::memory::{self, SessionMemory};
-use crate::model::names::{CoreId, DataInfoId, NodeId};
-use crate::model::publisher::Publisher;
-use crate::model::version::DatumVersion;
-use crate::protocol::nacos::ServiceSettings;
-use crate::session::connection_side::ConnectionSide;
-use crate::session::context::SessionContext;
-use crate::session::core_message::{CoreMessage, ToSocket};
-use crate::session::event::{Effect, Event};
-use crate::session::options::SessionOptions;
-use crate::stats::Stats;
-use crate::support::tables::Seed;
+use rollcall_cluster::lagging_peer::LaggingPeer;
+use rollcall_cluster::peer_message::RetainedPuts;
+use rollcall_cluster::stats::Stats;
+use rollcall_meta_core::auth::AccessKey;
+use rollcall_meta_core::cluster_settings::absent_nodes_id;
+use rollcall_meta_core::membership::failed_session_nodes;
+use rollcall_meta_core::{overrides, time_scale};
+use rollcall_protocol::machine::{Instant, Now, earliest};
+use rollcall_protocol::model::memory::{self, SessionMemory};
+use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::ServiceSettings;
+use rollcall_protocol::support::tables::Seed;
 
 use super::arrivals::Arrivals;
 use super::batches::RecordedBatches;
@@ -34,6 +28,11 @@ use super::reads::Reads;
 use super::refreshes::Refreshes;
 use super::registrations::{RegistrationAction, SessionRegistrations};
 use super::{ServiceHandler, prefetch};
+use crate::session::connection_side::ConnectionSide;
+use crate::session::context::SessionContext;
+use crate::session::core_message::{CoreMessage, ToSocket};
+use crate::session::event::{Effect, Event};
+use crate::session::options::SessionOptions;
 
 /// The state of the services whose home is this core.
 #[derive(Debug)]

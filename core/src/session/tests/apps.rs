@@ -2,11 +2,12 @@
 
 use std::net::IpAddr;
 
+use rollcall_meta_core::{MetaCommand, OffApp, OffClient};
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::{ConnectId, Scope};
+
 use super::node::{TestSessionNode, ZONE, accepted, registration_info};
-use crate::meta::{MetaCommand, OffApp, OffClient};
-use crate::model::boxes::Boxes;
-use crate::model::clients::ClientSelector;
-use crate::model::names::{ConnectId, Scope};
 use crate::query::AdminCommand;
 use crate::session::request::{ClientRequest, RegistrationInfo};
 use crate::session::{ClosedBy, Event};

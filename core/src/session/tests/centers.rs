@@ -2,18 +2,19 @@
 
 use std::time::Duration;
 
+use rollcall_meta_core::centers::Center;
+use rollcall_meta_core::{MetaCommand, OffClient};
+use rollcall_protocol::model::names::{ConnectId, Scope};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::budget::MemoryBudget;
+
 use super::node::{DecodedPush, TestSessionNode, ZONE, service};
 use crate::limits;
-use crate::meta::centers::Center;
-use crate::meta::{MetaCommand, OffClient};
-use crate::model::names::{ConnectId, Scope};
-use crate::model::version::DatumVersion;
 use crate::session::request::ClientRequest;
 use crate::session::response::ClientResponse;
 use crate::session::{CenterList, ClosedBy, Event, SessionOptions};
-use crate::support::budget::MemoryBudget;
 
-const OWN: &str = crate::model::names::DEFAULT_DATA_CENTER;
+const OWN: &str = rollcall_protocol::model::names::DEFAULT_DATA_CENTER;
 
 /// The command that adds or removes a data center.
 fn name(node: &mut TestSessionNode, center: &str, exists: bool) {

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use rollcall_cluster::history::Cause;
+
 use super::node::{TestSessionNode, ZONE, registration_info};
-use crate::history::Cause;
 use crate::limits;
 use crate::session::request::ClientRequest;
 use crate::session::{ClosedBy, Event};

@@ -9,26 +9,28 @@ mod resends;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::node::{ZONE, registration_info, request_event, service};
-use crate::cluster::exchange::{DatumChange, ToData, ToSession, Token};
-use crate::cluster::link::Roles;
-use crate::cluster::peer_message::{PeerMessage, PeerPayload};
-use crate::cluster::resync::Resync;
-use crate::cluster::slots::{
+use rollcall_cluster::exchange::{DatumChange, ToData, ToSession, Token};
+use rollcall_cluster::link::Roles;
+use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::resync::Resync;
+use rollcall_cluster::slots::{
     NodeState, SessionNode, SlotRow, SlotTable, SlotTableNode, TableVersion,
 };
+use rollcall_protocol::machine::{Instant, Machine, Now};
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::names::{
+    ConnectId, CoreId, Incarnation, NodeCore, NodeId, RegisterId, Scope,
+};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::tables::Seed;
+
+use super::node::{ZONE, registration_info, request_event, service};
 use crate::limits;
-use crate::machine::{Instant, Machine, Now};
-use crate::model::boxes::Boxes;
-use crate::model::names::{ConnectId, CoreId, Incarnation, NodeCore, NodeId, RegisterId, Scope};
-use crate::model::publisher::Publisher;
-use crate::model::version::DatumVersion;
-use crate::session::RefusalReason;
 use crate::session::core_message::GatewayOutcome;
 use crate::session::request::ClientRequest;
 use crate::session::response::ClientResponse;
-use crate::session::{Effect, Event, Session, SessionIdentity};
-use crate::support::tables::Seed;
+use crate::session::{Effect, Event, RefusalReason, Session, SessionIdentity};
 
 const HERE: NodeId = NodeId(1);
 const OWNER: NodeId = NodeId(2);

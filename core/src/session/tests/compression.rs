@@ -1,8 +1,9 @@
 //! Compressed lists, for the clients that accept them.
 
+use rollcall_protocol::model::names::{ConnectId, Scope};
+use rollcall_protocol::sofa::packed::Compression::{self, Snappy, Zstd};
+
 use super::node::{TestSessionNode, ZONE, registration_info};
-use crate::model::names::{ConnectId, Scope};
-use crate::protocol::sofa::packed::Compression::{self, Snappy, Zstd};
 use crate::session::request::ClientRequest;
 
 fn subscribe(

@@ -11,10 +11,11 @@ mod pinned;
 
 use std::time::Duration;
 
+use rollcall_cluster::slots::{NodeState, SlotRow};
+use rollcall_protocol::model::version::DatumVersion;
+
 use super::node::accepted;
-use crate::cluster::slots::{NodeState, SlotRow};
 use crate::limits;
-use crate::model::version::DatumVersion;
 use crate::session::response::ClientResponse;
 use crate::session::{ClosedBy, RefusalReason};
 use cluster::{A, B, C, TestCluster, replicated};

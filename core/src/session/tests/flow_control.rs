@@ -1,9 +1,10 @@
 //! Flow control between cores: credit, parked requests and full channels.
 
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::names::{ConnectId, CoreId, Scope};
+
 use super::node::{TestSessionNode, ZONE, registration_info, service};
 use crate::limits;
-use crate::model::boxes::Boxes;
-use crate::model::names::{ConnectId, CoreId, Scope};
 use crate::session::request::ClientRequest;
 use crate::session::{ClosedBy, Event};
 

@@ -1,7 +1,8 @@
 //! Subscribers that join, leave and rejoin while pushes are in flight.
 
+use rollcall_protocol::model::names::Scope;
+
 use super::node::TestSessionNode;
-use crate::model::names::Scope;
 
 #[test]
 fn a_group_that_left_takes_its_push_with_it() {

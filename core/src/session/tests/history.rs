@@ -2,20 +2,21 @@
 
 use std::time::Duration;
 
+use rollcall_cluster::history::{BlockPool, Cause, CauseHint, Change, Recorder, entries_in};
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::{ConnectId, RegisterId};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::budget::MemoryBudget;
+use rollcall_protocol::support::tables::Seed;
+
 use super::node::{TestSessionNode, ZONE, registration_info, service};
 use crate::data::Data;
 use crate::data::journal::Journal;
-use crate::history::{BlockPool, Cause, CauseHint, Change, Recorder, entries_in};
 use crate::limits;
-use crate::model::clients::ClientSelector;
-use crate::model::names::{ConnectId, RegisterId};
-use crate::model::version::DatumVersion;
 use crate::query::{AdminCommand, PageCursor, Query, QueryResult, Selection};
 use crate::session::queries::TransportInfo;
 use crate::session::request::ClientRequest;
 use crate::session::{ClosedBy, Event};
-use crate::support::budget::MemoryBudget;
-use crate::support::tables::Seed;
 
 impl TestSessionNode {
     /// A node with two cores that records its history, and protects lists for this long.

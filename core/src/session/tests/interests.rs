@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use rollcall_cluster::exchange::ToData;
+
 use super::node::TestSessionNode;
-use crate::cluster::exchange::ToData;
 use crate::limits;
 use crate::session::{ClosedBy, SessionOptions};
 
@@ -123,7 +124,13 @@ fn a_deploy_costs_each_subscriber_few_lists_and_delays_no_change_for_long() {
     node.publish_as("long", "z", client, "s", 1, &"x".repeat(limits::PACED_LIST_BYTES_MIN));
     node.subscribe(client, "s", "sub");
     node.subscribe(other, "s", "sub");
-    node.subscribe_in(crate::model::names::Scope::Zone, super::node::ZONE, zoned, "s", "sub");
+    node.subscribe_in(
+        rollcall_protocol::model::names::Scope::Zone,
+        super::node::ZONE,
+        zoned,
+        "s",
+        "sub",
+    );
     node.settle();
 
     for version in 1..=100 {

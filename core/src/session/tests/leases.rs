@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::ConnectId;
+
 use super::node::{TestSessionNode, ZONE, registration_info};
 use crate::limits;
-use crate::model::clients::ClientSelector;
-use crate::model::names::ConnectId;
 use crate::query::AdminCommand;
 use crate::session::Event;
 use crate::session::request::ClientRequest;

@@ -1,10 +1,11 @@
 //! What a single node still does when its memory budget or a list is full.
 
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::support::budget::MemoryBudget;
+
 use super::node::{TestSessionNode, ZONE};
-use crate::model::names::ConnectId;
 use crate::session::options::SessionOptions;
 use crate::session::response::ClientResponse;
-use crate::support::budget::MemoryBudget;
 
 fn is_accepted(node: &TestSessionNode) -> bool {
     !matches!(node.last_response(), ClientResponse::Refused(_))

@@ -3,22 +3,23 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::cluster::exchange::ToData;
-use crate::data;
+use rollcall_cluster::exchange::ToData;
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::bolt::Protocol;
+use rollcall_protocol::model::lifetime::{Lifetime, Registered};
+use rollcall_protocol::model::names::{
+    ConnectId, CoreId, DataInfoId, NodeCore, NodeId, RegisterId, Scope,
+};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::sofa::Boxes;
+
 use crate::data::journal::replay::ReplayedService;
 use crate::engine::tests::fixture::{TestEngines, TestSetup, texts};
-use crate::limits;
-use crate::model::lifetime::Lifetime;
-use crate::model::lifetime::Registered;
-use crate::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, NodeId, RegisterId, Scope};
-use crate::model::publisher::{Holder, Precedence, Publisher};
-use crate::model::version::DatumVersion;
-use crate::protocol::bolt::Protocol;
-use crate::protocol::sofa::Boxes;
 use crate::session::request::{ClientRequest, RegistrationInfo};
 use crate::session::response::{ClientResponse, RegistrationKind, ReplyTo};
 use crate::session::{ClosedBy, Event, Session, SessionOptions};
-use crate::stats::Stats;
+use crate::{data, limits};
 
 pub(super) use crate::engine::tests::fixture::{DecodedPush, ZONE};
 

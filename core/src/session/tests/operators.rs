@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use rollcall_meta_core::address_lists::AddressList;
+use rollcall_meta_core::{Blacklist, MetaCommand, MetaState, OffClient, Switch};
+use rollcall_protocol::model::clients::ClientSelector;
+
 use super::node::{TestSessionNode, accepted, service};
-use crate::meta::address_lists::AddressList;
-use crate::meta::{Blacklist, MetaCommand, MetaState, OffClient, Switch};
-use crate::model::clients::ClientSelector;
 use crate::query::AdminCommand;
 use crate::session::{ClosedBy, Event};
 

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-use crate::auth::{AccessKey, AdminRole, Pattern};
-use crate::history::Cause;
+use rollcall_cluster::history::Cause;
+use rollcall_meta_core::auth::{AccessKey, AdminRole, Pattern};
+use rollcall_meta_core::overrides::{self, EndReason, Override};
+use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::model::names::{ConnectId, Scope};
+use rollcall_protocol::nacos::ServiceSettings;
+
+use super::node::{TestSessionNode, ZONE, registration_info, service};
 use crate::limits;
-use crate::meta::overrides::{self, EndReason, Override};
-use crate::meta::{MetaCommand, MetaState};
-use crate::model::names::{ConnectId, Scope};
-use crate::protocol::nacos::ServiceSettings;
 use crate::session::request::ClientRequest;
 use crate::session::response::ClientResponse;
 use crate::session::{ClosedBy, Event, SessionOptions};
-
-use super::node::{TestSessionNode, ZONE, registration_info, service};
 
 const OFFLINE: &str = r#"{"enabled":false}"#;
 const SOON: Duration = Duration::from_millis(50);

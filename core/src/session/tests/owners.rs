@@ -206,10 +206,10 @@ fn many_mismatched_notices_cause_one_request() {
     node.publish(client, "s", 1, "one");
     node.drops_owner_replies = false;
     node.drops_owner_requests = true;
-    let notice = |from: u64| crate::cluster::exchange::ToSession::Notice {
+    let notice = |from: u64| rollcall_cluster::exchange::ToSession::Notice {
         data_info_id: service("s"),
-        from: crate::model::version::DatumVersion::new(from),
-        to: crate::model::version::DatumVersion::new(from + 1),
+        from: rollcall_protocol::model::version::DatumVersion::new(from),
+        to: rollcall_protocol::model::version::DatumVersion::new(from + 1),
         changes: std::sync::Arc::new([]),
     };
     node.to_owners.clear();

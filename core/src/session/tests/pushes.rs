@@ -1,10 +1,10 @@
 //! What is pushed, when, and to whom.
 
 use bytes::Bytes;
+use rollcall_protocol::model::names::{CoreId, Scope};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::node::{TestSessionNode, ZONE, service};
-use crate::model::names::{CoreId, Scope};
-use crate::model::version::DatumVersion;
 use crate::query::topic::Projection;
 use crate::session::core_message::{CoreMessage, ToSocket};
 use crate::session::{ClosedBy, Event};
@@ -107,7 +107,7 @@ fn changes_of_one_turn_cost_one_push() {
         let units: Vec<u16> = format!("{index:03}").encode_utf16().collect();
         let request = crate::session::request::ClientRequest::Publisher {
             info: super::node::registration_info("s", &format!("pub-{index:03}"), 1, ZONE),
-            boxes: Some(crate::protocol::sofa::Boxes::from_utf16([units.as_slice()])),
+            boxes: Some(rollcall_protocol::sofa::Boxes::from_utf16([units.as_slice()])),
         };
         node.request(publisher, request);
     }
@@ -373,7 +373,7 @@ fn a_list_that_no_frame_can_carry_is_counted_and_the_next_version_goes_out() {
     assert!(node.sent().is_empty());
     let stats = node.stats();
     assert_eq!((stats.pushes_too_long, stats.pushes_in_flight), (1, 0));
-    let empty_list = crate::protocol::sofa::received_data::encode_body(std::iter::empty::<(
+    let empty_list = rollcall_protocol::sofa::received_data::encode_body(std::iter::empty::<(
         &str,
         std::iter::Empty<_>,
     )>());

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::ConnectId;
+
 use super::node::{TestSessionNode, ZONE, service};
 use crate::limits;
-use crate::model::clients::ClientSelector;
-use crate::model::names::ConnectId;
 use crate::query::{
     AdminCommand, CoreCounts, DataInfoIdRow, PageCursor, Query, QueryResult, ResultPage, Selection,
     SharedPublisher,

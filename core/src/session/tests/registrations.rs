@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use rollcall_protocol::model::names::{DataInfoId, NodeCore, Scope};
+use rollcall_protocol::support::budget::MemoryBudget;
+
 use super::node::{TestSessionNode, ZONE, accepted, registration_info};
 use crate::limits;
-use crate::model::names::{DataInfoId, NodeCore, Scope};
 use crate::session::request::ClientRequest;
 use crate::session::response::{ClientResponse, RegistrationKind};
 use crate::session::{ClosedBy, RefusalReason, SessionOptions};
-use crate::support::budget::MemoryBudget;
 
 const LIST_BYTES_MAX: usize = 10_000;
 
@@ -476,7 +477,7 @@ fn a_connection_at_its_limit_may_still_change_what_it_has() {
     for index in 0..crate::limits::REGISTRATIONS_PER_CONNECTION_MAX {
         let request = ClientRequest::Publisher {
             info: registration_info("s", &format!("pub-{index}"), 1, ZONE),
-            boxes: Some(crate::protocol::sofa::Boxes::default()),
+            boxes: Some(rollcall_protocol::sofa::Boxes::default()),
         };
         node.request(client, request);
         node.responses.clear();

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use rollcall_protocol::machine::Machine;
+
 use super::node::TestSessionNode;
 use crate::limits;
-use crate::machine::Machine;
 use crate::session::Event;
 
 const MS: Duration = Duration::from_millis(1);

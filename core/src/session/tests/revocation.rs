@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_cluster::history::{Cause, Change};
+use rollcall_meta_core::auth::ANONYMOUS;
+use rollcall_protocol::model::names::{ConnectId, RegisterId, RegistrationOwner};
+
 use super::node::{TestSessionNode, ZONE};
-use crate::auth::ANONYMOUS;
 use crate::gateway::tests::{caller, guard, key};
 use crate::gateway::{BoltPrincipals, Guard, KeyChange, Revocation};
-use crate::history::{Cause, Change};
-use crate::model::names::{ConnectId, RegisterId, RegistrationOwner};
 use crate::session::{ClosedBy, Event};
 
 /// Keys in which `a` may publish and subscribe to these services.

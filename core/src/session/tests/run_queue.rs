@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use rollcall_protocol::model::names::{ConnectId, Scope};
+
 use super::node::{DecodedPush, TestSessionNode, ZONE, registration_info};
-use crate::model::names::{ConnectId, Scope};
 use crate::session::request::ClientRequest;
 
 /// A service with a thousand subscribers that changes in every turn. Its pushes are acknowledged

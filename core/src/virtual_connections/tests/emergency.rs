@@ -1,8 +1,9 @@
 //! What the clients of a table get while pushes are stopped, and while they are disabled.
 
+use rollcall_meta_core::{MetaCommand, OffClient, Switch};
+use rollcall_protocol::model::names::RegisterId;
+
 use super::*;
-use crate::meta::{MetaCommand, OffClient, Switch};
-use crate::model::names::RegisterId;
 use crate::session::Event;
 
 const LONG_STOP_MS: u64 = 2 * limits::IDLE_INTEREST_TTL.as_millis() as u64;

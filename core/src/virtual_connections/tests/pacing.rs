@@ -1,7 +1,8 @@
 //! The pacing of long lists, as subscribers, queries and long polls see it.
 
+use rollcall_protocol::model::names::RegisterId;
+
 use super::*;
-use crate::model::names::RegisterId;
 
 impl Node {
     /// Makes the list of the service `a` a long one with this host.

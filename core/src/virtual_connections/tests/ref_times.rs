@@ -1,11 +1,12 @@
 //! Tests of the `lastRefTime` that subscribers get.
 
+use rollcall_meta_core::{MetaState, time_scale};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::ref_time::TimeScale;
+use rollcall_protocol::nacos::sdk::SdkVersion;
+
 use super::sdks::{GO, connect};
 use super::*;
-use crate::meta::{MetaState, time_scale};
-use crate::model::version::DatumVersion;
-use crate::protocol::nacos::ref_time::TimeScale;
-use crate::protocol::nacos::sdk::SdkVersion;
 use crate::session::Event;
 
 const JAVA: Sdk = Sdk::Java(SdkVersion(3, 2));

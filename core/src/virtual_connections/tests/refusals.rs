@@ -1,7 +1,8 @@
 //! A refused registration changes nothing, and a replacement may use the room of what it replaces.
 
+use rollcall_protocol::support::budget::MemoryBudget;
+
 use super::*;
-use crate::support::budget::MemoryBudget;
 
 const LIMIT_BYTES: usize = 20_000;
 

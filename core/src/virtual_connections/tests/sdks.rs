@@ -1,7 +1,8 @@
 //! Tests of the answers that depend on a client's SDK.
 
+use rollcall_protocol::nacos::sdk::SdkVersion;
+
 use super::*;
-use crate::protocol::nacos::sdk::SdkVersion;
 use crate::session::response::{ClientResponse, RegistrationKind};
 use crate::session::{RefusalReason, RefusedRegistration};
 

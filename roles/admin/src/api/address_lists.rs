@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::meta::MetaState;
-use rollcall_core::meta::address_lists::AddressList;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::address_lists::AddressList;
 
 use crate::node::AdminNode;
 use crate::settings;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use rollcall_base::admin_api::services::{BusiestServices, BusyService};
 use rollcall_base::http::reply;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::model::version::DatumVersion;
 use rollcall_core::query::BusyRow;
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::ApiCall;
 use crate::node::AdminNode;

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use rollcall_base::admin_api::settings::{CenterList, RemoteCenter};
 use rollcall_base::config::center_server;
-use rollcall_base::http::reply::ApiError;
-use rollcall_base::http::{params, reply};
+use rollcall_base::http::params;
+use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::text::near_matches;
 use rollcall_core::limits;
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::centers::Center;
 use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::centers::Center;
 
 use super::{ApiCall, meta};
 use crate::node::{AdminNode, ProposalError};

@@ -7,11 +7,11 @@ use hyper::header::{CACHE_CONTROL, HeaderValue};
 use rollcall_base::http::json_stream::{JsonStream, Pacing};
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigStore};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpResponse, Sink};
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigStore};
+use rollcall_protocol::machine::Instant;
 
 use crate::config_store::record::ConfigRecord;
 

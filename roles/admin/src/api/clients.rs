@@ -11,18 +11,17 @@ use std::net::{IpAddr, SocketAddr};
 use rollcall_base::config::SofaFormat;
 use rollcall_base::http::params::{self, Params};
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
-use rollcall_core::meta::address_lists::AddressList;
-use rollcall_core::meta::{MetaCommand, OffApp, OffClient};
-use rollcall_core::model::clients::ClientSelector;
-use rollcall_core::model::names::Name;
 use rollcall_core::query::AdminCommand;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::address_lists::AddressList;
+use rollcall_meta_core::{MetaCommand, OffApp, OffClient};
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::Name;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{ApiCall, address_lists, session_nodes};
-use crate::node::split_refusal;
-use crate::node::{AdminNode, ProposalOutcome};
+use crate::node::{AdminNode, ProposalOutcome, split_refusal};
 
 /// Whether to disable or enable clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,28 +5,26 @@ use rollcall_base::admin_api::cluster::{
     SlotPlacement, SlotTotals, StandaloneNode, StandaloneView,
 };
 use rollcall_base::config::COPIES;
-use rollcall_base::http::reply::ApiError;
-use rollcall_base::http::{params, reply};
+use rollcall_base::http::params;
+use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::process::release::Release;
 use rollcall_base::text::near_matches;
-use rollcall_core::cluster::slots::NodeState;
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::cluster::NodeRecord as Listed;
-use rollcall_core::meta::drained;
-use rollcall_core::meta::membership::{UnhealthyNode, forget_absent_node};
-use rollcall_core::model::names::NodeId;
-use rollcall_core::pressure::NodePressure;
+use rollcall_cluster::pressure::NodePressure;
+use rollcall_cluster::slots::NodeState;
 use rollcall_core::query::CoreCounts;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta::raft::RaftStatus;
+use rollcall_meta_core::cluster::NodeRecord as Listed;
+use rollcall_meta_core::membership::{UnhealthyNode, forget_absent_node};
+use rollcall_meta_core::{MetaCommand, drained};
+use rollcall_protocol::model::names::NodeId;
 
 use super::{ApiCall, meta, voter_list};
-use crate::faults::{HealthInputs, NodeLine};
-use crate::node::split_refusal;
-use crate::node::{AdminNode, ClusterFacts, NodeFacts, SlotFacts};
+use crate::faults::{self, HealthInputs, NodeLine};
+use crate::node::{AdminNode, ClusterFacts, NodeFacts, SlotFacts, split_refusal};
 use crate::readiness::unready_reason;
 use crate::survey::pressure::ClusterPressure;
-use crate::{faults, gather, settings};
+use crate::{gather, settings};
 
 /// `/api/cluster`: the nodes, the leader, and the counts of each node that responds.
 pub(crate) async fn show(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {

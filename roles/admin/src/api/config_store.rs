@@ -11,15 +11,16 @@ use rollcall_base::admin_api::config_store::{
     EntryDescription, EntryExport, EntryPage, EntryWrite,
 };
 use rollcall_base::admin_api::envelope::Envelope;
+use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
 use rollcall_base::http::json_stream::JsonStream;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey, DEFAULT_NAMESPACE, address_list};
-use rollcall_core::meta::namespaces::{is_alias, resolve};
-use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, DEFAULT_NAMESPACE, address_list};
+use rollcall_meta_core::namespaces::{is_alias, resolve};
+use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +29,7 @@ use super::chunked::{self, TimerPacing};
 use crate::auth::audit::with_detail;
 use crate::config_checks::warnings;
 use crate::config_store::export::ExportSelection;
-use crate::config_store::import::{self, CheckedImport, Consent, ImportAction, ImportReport};
+use crate::config_store::import::{self, CheckedImport, Consent};
 use crate::config_store::record::{self, ConfigRecord};
 use crate::config_store::search::ConfigSearch;
 use crate::config_store::{self, ConfigEdit, ConfigEditor, content};

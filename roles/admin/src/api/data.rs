@@ -8,13 +8,13 @@ use std::sync::Arc;
 use rollcall_base::config::SofaFormat;
 use rollcall_base::http::params;
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_core::cluster::slots::SlotRow;
+use rollcall_cluster::slots::SlotRow;
 use rollcall_core::limits;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::model::publisher::Publisher;
-use rollcall_core::model::version::DatumVersion;
 use rollcall_core::query::{DatumRow, PageCursor, PublisherRow, Query, Selection, SharedPublisher};
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::version::DatumVersion;
 use serde_json::{Value, json};
 
 use super::rows::RowResponse;

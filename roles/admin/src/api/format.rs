@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 
 use rollcall_base::config::SofaFormat;
-use rollcall_core::meta::{MetaState, RegistrationSide};
+use rollcall_meta_core::{MetaState, RegistrationSide};
 use serde::Serialize;
 use serde_json::{Value, json};
 

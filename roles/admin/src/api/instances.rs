@@ -6,12 +6,13 @@ use rollcall_base::admin_api::instances::{InstanceOverride, OverrideList};
 use rollcall_base::http::instances::{instances_response, parse_override_change};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, ChangedService};
-use rollcall_core::gateway::{Caller, Protocol, RefusalKind};
-use rollcall_core::meta::MetaState;
-use rollcall_core::meta::overrides::{Override, OverrideChange, all_overrides};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_core::gateway::{Caller, Protocol};
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::overrides::{Override, OverrideChange, all_overrides};
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::refusal::RefusalKind;
 
 use super::ApiCall;
 use crate::node::AdminNode;

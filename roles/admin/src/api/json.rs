@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use rollcall_base::admin_api::instances::InstanceJson;
 use rollcall_base::admin_api::services::ConnectionDetails;
 use rollcall_base::http::params::canonical;
-use rollcall_core::meta::overrides::EffectiveInstance;
-use rollcall_core::model::names::RegisterId;
 use rollcall_core::query::{
     ConfiguratorRow, ConnectionRow, PublisherRow, RegistrationRow, SubscriberRow,
 };
+use rollcall_meta_core::overrides::EffectiveInstance;
+use rollcall_protocol::model::names::RegisterId;
 use serde::Serialize;
 use serde_json::Value;
 

@@ -10,16 +10,15 @@ use rollcall_base::admin_api::access::{
 };
 use rollcall_base::config::redaction::redact;
 use rollcall_base::http::access::AccessPolicy;
-use rollcall_base::http::reply;
-use rollcall_base::http::reply::ApiError;
+use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::text::near_matches;
-use rollcall_core::auth::{
+use rollcall_core::limits;
+use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::auth::{
     ANONYMOUS, AccessKey, AdminRole, ImportState, Pattern, Permission, first_user,
 };
-use rollcall_core::limits;
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_io::http::HttpResponse;
+use rollcall_protocol::model::names::DataInfoId;
 use serde_json::json;
 
 use super::{ApiCall, centers, meta, openness};

@@ -2,7 +2,7 @@
 
 use rollcall_base::admin_api::links::{LinkList, LinkStatus, LinkedNode};
 use rollcall_base::http::reply;
-use rollcall_core::cluster::link::NodeIdentity;
+use rollcall_cluster::link::NodeIdentity;
 use rollcall_io::http::HttpResponse;
 use rollcall_io::links::LinkInfo;
 

@@ -6,18 +6,17 @@ use std::sync::Arc;
 
 use rollcall_base::http::params::{self, Params};
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
-use rollcall_core::auth::public_value;
-use rollcall_core::meta::address_lists::AddressList;
-use rollcall_core::meta::cluster_settings::is_record;
-use rollcall_core::meta::{Blacklist, MetaCommand, Switch, replicas_id};
-use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::address_lists::AddressList;
+use rollcall_meta_core::auth::public_value;
+use rollcall_meta_core::cluster_settings::is_record;
+use rollcall_meta_core::{Blacklist, MetaCommand, Switch, replicas_id};
+use rollcall_protocol::model::names::DataInfoId;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{ApiCall, openness};
-use crate::node::split_refusal;
-use crate::node::{AdminNode, ProposalOutcome};
+use crate::node::{AdminNode, ProposalOutcome, split_refusal};
 
 /// `/decisionMode`: validates the mode and ignores it. SOFARegistry 5.4.2 stores it but never reads
 /// it, so the endpoint exists only for scripts that set it.

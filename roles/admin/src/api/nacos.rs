@@ -12,12 +12,12 @@ use std::sync::Arc;
 use rollcall_base::http::params::canonical;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::gateway::stored::Author;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::query::{
     ConnectionRow, PageCursor, PublisherRow, Query, Selection, SubscriberRow,
 };
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::Instance;
 use serde_json::{Map, Value, json};
 
 use super::rows::RowResponse;

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use rollcall_base::config::SofaFormat;
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::model::names::NodeId;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 

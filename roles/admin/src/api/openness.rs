@@ -9,15 +9,14 @@ use std::collections::BTreeMap;
 use rollcall_base::admin_api::change::ChangeResponse;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
-use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, KeyEdits, Pattern, Permission};
-use rollcall_core::meta::config_store::ConfigWrite;
-use rollcall_core::meta::{Blacklist, MetaCommand, MetaState};
-use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, KeyEdits, Pattern, Permission};
+use rollcall_meta_core::config_store::ConfigWrite;
+use rollcall_meta_core::{Blacklist, MetaCommand, MetaState};
+use rollcall_protocol::model::names::DataInfoId;
 use serde_json::Value;
 
-use crate::node::AdminNode;
-use crate::node::split_refusal;
+use crate::node::{AdminNode, split_refusal};
 use crate::survey::cut_offs::CutOffs;
 
 /// The number of warnings for one change.

@@ -7,9 +7,9 @@ use rollcall_base::config::SofaFormat;
 use rollcall_base::http::json_stream::{JsonStream, Pacing};
 use rollcall_base::http::reply::{ApiError, JSON, typed_body};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
 use rollcall_core::query::{PageCursor, Query, RegistrationRow};
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
+use rollcall_protocol::machine::Instant;
 use serde::Serialize;
 
 use crate::gather::{PagedRow, deadline, for_each, large_response_busy, too_slow};

@@ -13,10 +13,10 @@ use rollcall_base::admin_api::services::{
 };
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::gateway::stored::Author;
-use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::query::ConnectionRow;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::model::names::{DataInfoId, Name};
 
 use super::rows::RowResponse;
 use super::{ApiCall, json as shape};

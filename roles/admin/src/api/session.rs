@@ -9,26 +9,25 @@ use rollcall_base::config::SofaFormat;
 use rollcall_base::http::params;
 use rollcall_base::http::reply::{ApiError, JSON, json, text, typed, wants_text};
 use rollcall_core::limits;
-use rollcall_core::meta::overrides::{EffectiveInstance, effective_instances};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::model::publisher::Holder;
-use rollcall_core::protocol::nacos::PersistentInstance;
 use rollcall_core::query::{
     ConfiguratorRow, ConnectionRow, DataInfoIdRow, PublisherRow, Query, Selection, SharedPublisher,
     SubscriberRow,
 };
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::overrides::{EffectiveInstance, effective_instances};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::Holder;
+use rollcall_protocol::nacos::PersistentInstance;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::rows::RowResponse;
 use super::session_nodes::Reach;
 use super::{ApiCall, discovery, format, json as shape, nodes};
-use crate::gather;
 use crate::node::{AdminNode, QueryError, label};
-use crate::overrides;
 use crate::peer_query::RegistrationKinds;
 use crate::peers::{ask_all, peer_queries};
+use crate::{gather, overrides};
 
 peer_queries! {
     Registered(kinds: RegistrationKinds, id: DataInfoId) -> json(Value) = Registrations(kinds, id);

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use rollcall_base::http::params;
 use rollcall_base::http::reply::{self, ApiError, CommonResponse, GenericResponse};
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::query::{
     AdminCommand, ConnectionRow, Query, RegistrationRow, Selection, SharedPublisher, SubscriberRow,
 };
 use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::cluster::NodeRecord;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 

@@ -2,14 +2,13 @@
 
 use rollcall_base::config::SofaFormat;
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_core::meta::address_lists::AddressList;
-use rollcall_core::meta::{MetaCommand, Switch};
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::address_lists::AddressList;
+use rollcall_meta_core::{MetaCommand, Switch};
 use serde_json::{Map, json};
 
 use super::{ApiCall, address_lists, meta};
-use crate::node::AdminNode;
-use crate::node::split_refusal;
+use crate::node::{AdminNode, split_refusal};
 
 /// `/digest/pushSwitch`: the fields of SOFARegistry 5.4.2 and of 6.x, which do not collide.
 pub(crate) async fn push_switch(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {

@@ -2,9 +2,9 @@
 
 use rollcall_base::admin_api::settings::TimeScaleSetting;
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_core::meta::time_scale;
-use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::time_scale;
+use rollcall_protocol::nacos::ref_time::TimeScale;
 
 use super::ApiCall;
 use crate::node::AdminNode;

@@ -1,6 +1,6 @@
 //! The voting members of the Raft group, as any node can report them.
 
-use rollcall_core::model::names::NodeId;
+use rollcall_protocol::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::faults;

@@ -10,8 +10,8 @@ use rollcall_base::admin_api::change::ChangeResponse;
 use rollcall_base::admin_api::cluster::Recovery;
 use rollcall_base::http::params::{Params, json_body};
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_core::model::names::NodeId;
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::model::names::NodeId;
 use serde_json::json;
 
 use super::nodes::host_of;

@@ -11,13 +11,13 @@ use rollcall_base::config::MaskedString;
 use rollcall_base::http::access::{AccessPolicy, bearer, is_operator_certificate};
 use rollcall_base::http::browser::is_from_browser;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, PasswordClaim, derive_secret};
 use rollcall_core::gateway::{GuessTarget, Principal};
-use rollcall_core::meta::MetaState;
-use rollcall_core::protocol::nacos::credentials::is_issued_token;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::{OverTls, Preparation, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, PasswordClaim, derive_secret};
+use rollcall_protocol::nacos::credentials::is_issued_token;
 
 use super::config_store_rights::{ConfigRights, READ_DENIED, WRITE_DENIED};
 use super::route_policy::RoutePolicy;
@@ -343,8 +343,8 @@ pub(crate) fn permission_denied(needs: AdminRole) -> ApiError {
 mod tests {
     use hyper::Method;
     use rollcall_base::config::Config;
-    use rollcall_core::cluster::link::Secret;
-    use rollcall_core::meta::MetaCommand;
+    use rollcall_cluster::link::Secret;
+    use rollcall_meta_core::MetaCommand;
 
     use super::*;
     use crate::Role;

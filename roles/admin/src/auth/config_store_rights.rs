@@ -3,9 +3,9 @@
 //! Entries often hold passwords, so an admin role below the highest grants only their names.
 
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::auth::{ANONYMOUS, AccessKey, Pattern, Permission};
-use rollcall_core::meta::MetaState;
-use rollcall_core::meta::config_store::ConfigKey;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, Pattern, Permission};
+use rollcall_meta_core::config_store::ConfigKey;
 
 const EVERYTHING: &str = "*";
 

@@ -1,7 +1,7 @@
 //! What authorization and the audit log need to know about a route.
 
-use rollcall_core::auth::{AdminRole, Permission};
 use rollcall_io::http::Urgency;
+use rollcall_meta_core::auth::{AdminRole, Permission};
 
 /// Who may use a route, and how its requests are audited.
 #[derive(Clone, Copy, Debug)]

@@ -17,11 +17,11 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode
 use rollcall_base::config::MaskedString;
 use rollcall_base::http::access::{AccessPolicy, bearer};
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::auth::{AccessKey, derive_secret};
-use rollcall_core::cluster::link::Secret;
-use rollcall_core::meta::MetaState;
+use rollcall_cluster::link::Secret;
 use rollcall_io::host::random_bytes;
 use rollcall_io::http::RequestHead;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::auth::{AccessKey, derive_secret};
 
 use super::access::VerifiedSecret;
 use super::form_origin::FormOrigin;

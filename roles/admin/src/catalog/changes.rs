@@ -2,19 +2,18 @@
 
 use rollcall_base::messages::catalog::{NamespaceChange, ToolError, ToolErrorCode};
 use rollcall_core::gateway::stored::WriteStep;
-use rollcall_core::gateway::{Refusal, RefusalKind};
-use rollcall_core::meta::namespaces::UnusableId;
-use rollcall_core::meta::{MetaCommand, MetaState, nacos_switches, namespaces};
-use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
-use rollcall_core::protocol::nacos::tools::namespace_name;
-use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
-use rollcall_core::protocol::nacos::tools::switches::NacosSwitch;
-
-use crate::audit::audit_change;
-use crate::settings;
+use rollcall_meta_core::namespaces::{self, UnusableId};
+use rollcall_meta_core::{MetaCommand, MetaState, nacos_switches};
+use rollcall_protocol::nacos::PUBLIC_NAMESPACE;
+use rollcall_protocol::nacos::tools::namespace_name;
+use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
+use rollcall_protocol::nacos::tools::switches::NacosSwitch;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::context::{Context, Pieces};
 use super::namespaces::find;
+use crate::audit::audit_change;
+use crate::settings;
 
 pub(super) async fn set_switch(
     context: &Context<'_>,

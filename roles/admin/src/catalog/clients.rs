@@ -2,22 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rollcall_core::gateway::Refusal;
 use rollcall_core::gateway::stored::Author;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::tools::services::NacosSubscriber;
-use rollcall_core::protocol::nacos::tools::{NacosPage, ToolApi};
 use rollcall_core::query::{ConnectionRow, PageCursor, Query, Selection, SubscriberRow};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::tools::services::NacosSubscriber;
+use rollcall_protocol::nacos::tools::{NacosPage, ToolApi};
+use rollcall_protocol::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::context::{Context, Pieces};
 use crate::gather::{self, deadline, for_each};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::CatalogPeerQuery;
 use crate::peers::{PeerQuery, ask_all, peer_queries};
 use crate::scan::{core_failure, totals, unavailable};
-
-use super::context::{Context, Pieces};
 
 peer_queries! {
     Subscribers(of: DataInfoId) -> bincode(BTreeSet<NacosSubscriber>)

@@ -4,11 +4,11 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use rollcall_base::messages::catalog::{CatalogBody, CatalogRequest};
-use rollcall_core::auth::{AdminRole, Permission};
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::support::listing_memory::{ListingMemoryError, ListingReservation};
+use rollcall_meta_core::auth::{AdminRole, Permission};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::listing_memory::{ListingMemoryError, ListingReservation};
 use serde::Serialize;
 use serde_json::Value;
 

@@ -4,20 +4,19 @@ use std::net::SocketAddr;
 
 use rollcall_base::messages::catalog::MemberSelection;
 use rollcall_base::process::release::Release;
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::protocol::nacos::tools::nodes::{NacosMember, infer_ports};
 use rollcall_io::executor::rt;
+use rollcall_protocol::nacos::tools::nodes::{NacosMember, infer_ports};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde::{Deserialize, Serialize};
 
+use super::context::{Context, Pieces};
 use crate::copies::CopySources;
 use crate::node::{AdminNode, ClusterFacts};
 use crate::peer_query::CatalogPeerQuery;
 use crate::peers::{ask, peer_queries};
 use crate::readiness;
 use crate::scan::unavailable;
-
-use super::context::{Context, Pieces};
 
 peer_queries! {
     Report -> bincode(NodeReport) = Catalog(CatalogPeerQuery::Node);

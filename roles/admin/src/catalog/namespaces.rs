@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use rollcall_base::messages::catalog::{CatalogRequest, ToolError, ToolErrorCode};
-use rollcall_core::auth::Permission;
-use rollcall_core::gateway::Refusal;
-use rollcall_core::meta::namespaces;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
-use rollcall_core::protocol::nacos::tools::namespaces::NamespaceView;
-use rollcall_core::protocol::nacos::tools::{ToolApi, instance_id, namespace_name};
 use rollcall_core::query::names::ByName;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::namespaces;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::PUBLIC_NAMESPACE;
+use rollcall_protocol::nacos::tools::namespaces::NamespaceView;
+use rollcall_protocol::nacos::tools::{ToolApi, instance_id, namespace_name};
+use rollcall_protocol::refusal::Refusal;
 
 use super::context::{Context, Pieces};
 use crate::scan::NameScan;

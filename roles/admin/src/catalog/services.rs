@@ -4,23 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use rollcall_base::messages::catalog::{InstanceSearch, ServiceSearch, ToolError, ToolErrorCode};
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::tools::services::ServiceView;
-use rollcall_core::protocol::nacos::tools::targets::TargetGroup;
-use rollcall_core::protocol::nacos::tools::{
+use rollcall_core::query::names::ByName;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::tools::services::ServiceView;
+use rollcall_protocol::nacos::tools::targets::TargetGroup;
+use rollcall_protocol::nacos::tools::{
     NacosPage, NamePattern, ToolApi, grouped_name, instance_id, namespace_name,
 };
-use rollcall_core::protocol::nacos::{Instance, ServiceSettings, service_info};
-use rollcall_core::query::names::ByName;
+use rollcall_protocol::nacos::{Instance, ServiceSettings, service_info};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde_json::{Value, json};
 
+use super::context::{Context, Pieces};
 use crate::overrides;
 use crate::peer_query::ScanFilter;
 use crate::scan::{NameScan, ServiceKind, ServiceScan, listed};
-
-use super::context::{Context, Pieces};
 
 /// One page of the catalog.
 pub(super) async fn page(context: &Context<'_>, search: &ServiceSearch) -> Result<Pieces, Refusal> {

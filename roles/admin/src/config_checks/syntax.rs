@@ -10,9 +10,9 @@ mod yaml;
 use std::thread;
 
 use rollcall_base::config_store::kind::inferred_kind;
-use rollcall_core::encoding::saved_text::BYTE_ORDER_MARK;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::ConfigEntry;
+use rollcall_meta_core::config_store::ConfigEntry;
+use rollcall_protocol::encoding::saved_text::BYTE_ORDER_MARK;
 use serde::de::IgnoredAny;
 
 const MESSAGE_CHARS_MAX: usize = 300;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use rollcall_core::gateway::config_store::size_warning;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigCommand, ConfigEntry, ConfigKey, ConfigStore};
 use rollcall_io::executor::rt;
+use rollcall_meta_core::config_store::{ConfigCommand, ConfigEntry, ConfigKey, ConfigStore};
 
 use super::{background, syntax};
 use crate::node::{AdminNode, LargeResponsePermit};
@@ -120,7 +120,7 @@ pub fn log(node: &dyn AdminNode, command: &ConfigCommand) {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::meta::config_store::ConfigAttributes;
+    use rollcall_meta_core::config_store::ConfigAttributes;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use rollcall_base::config_store::archive;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::meta::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
+use rollcall_meta_core::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
 
 use super::search::ConfigSearch;
 use crate::auth::config_store_rights::ConfigRights;

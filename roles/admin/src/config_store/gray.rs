@@ -6,12 +6,12 @@ use std::time::Duration;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{
+use rollcall_meta_core::config_store::{
     BETA, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, GrayChange, GrayRule,
     KeptAttributes, VersionQuery, VersionSummary,
 };
-use rollcall_core::model::listeners::GrayListeners;
-use rollcall_core::model::names::Name;
+use rollcall_protocol::model::listeners::GrayListeners;
+use rollcall_protocol::model::names::Name;
 
 use super::{CHANGED, ConfigEditor, condition, find, find_version, invalid};
 use crate::config_checks::warnings;
@@ -20,7 +20,7 @@ use crate::settings;
 use crate::survey::listeners::cluster_listeners;
 
 pub use rollcall_base::admin_api::config_store::{GrayStatus, GraySummary};
-pub use rollcall_core::meta::config_store::address_list;
+pub use rollcall_meta_core::config_store::address_list;
 
 /// How the error for a gray version that does not exist begins.
 pub const NO_SUCH_GRAY: &str = "no gray version";

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigStore, memory_for_new_entries};
-use rollcall_core::meta::namespaces::UnusableId;
-use rollcall_core::meta::{MetaState, namespaces};
-use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigStore, memory_for_new_entries};
+use rollcall_meta_core::namespaces::{self, UnusableId};
+use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 
 use super::{ConfigEditor, invalid};
 use crate::auth::config_store_rights::ConfigRights;

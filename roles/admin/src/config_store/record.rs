@@ -5,7 +5,7 @@ use std::sync::Arc;
 pub(crate) use rollcall_base::config_store::kind::KINDS;
 use rollcall_base::config_store::kind::inferred_kind;
 pub use rollcall_base::config_store::kind::known_kind;
-use rollcall_core::meta::config_store::{ConfigAttributes, ConfigEntry, ConfigKey, GrayRule};
+use rollcall_meta_core::config_store::{ConfigAttributes, ConfigEntry, ConfigKey, GrayRule};
 use serde::{Deserialize, Serialize};
 
 /// The group of an entry that names none.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::meta::config_store::{
+use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigWrite, KeptAttributes,
 };
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey};
-use rollcall_core::meta::namespaces;
 use rollcall_io::executor::rt;
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey};
+use rollcall_meta_core::namespaces;
 
 use crate::auth::config_store_rights::ConfigRights;
 use crate::node::{AdminNode, NodePhase};

@@ -2,9 +2,9 @@
 
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::auth::Permission;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::{
     ConfigKey, ConfigVersion, EntrySummary, VersionPage, VersionQuery, VersionSummary,
 };
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::{Markup, html};
-use rollcall_core::model::names::NodeId;
 use rollcall_core::query::CoreCounts;
+use rollcall_protocol::model::names::NodeId;
 
 use super::{PageContext, figures, plot};
 use crate::faults::{self, NodeLine};

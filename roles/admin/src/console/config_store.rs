@@ -18,10 +18,10 @@ use std::sync::Arc;
 use hyper::StatusCode;
 use maud::{Markup, html};
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::auth::Permission;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey, DEFAULT_NAMESPACE};
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, DEFAULT_NAMESPACE};
 
 use super::namespaces::Namespace;
 use super::{

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use maud::{Markup, html};
 use rollcall_base::http::params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::meta::RegistrationSide;
 use rollcall_core::query::ConnectionRow;
+use rollcall_meta_core::RegistrationSide;
 
 use super::actions::ConsoleAction;
 use super::{PageContext, figures, link, parts};

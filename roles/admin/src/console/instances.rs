@@ -5,10 +5,10 @@ mod table;
 use maud::{Markup, html};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::meta::MetaState;
-use rollcall_core::meta::overrides::{EffectiveInstance, Override};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::overrides::{EffectiveInstance, Override};
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::paging::List;
 use super::paths::{INSTANCE, LIFT, OFFLINE};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use rollcall_core::meta::namespaces;
-use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
-use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
-use rollcall_core::protocol::nacos::tools::{instance_id, namespace_name};
+use rollcall_meta_core::namespaces;
+use rollcall_protocol::nacos::PUBLIC_NAMESPACE;
+use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
+use rollcall_protocol::nacos::tools::{instance_id, namespace_name};
 
 use super::PageContext;
 use super::choice::{Choice, OPTIONS_MAX, choice, required_choice};

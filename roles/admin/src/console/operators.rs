@@ -4,19 +4,18 @@ use std::net::IpAddr;
 
 use maud::{Markup, html};
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole};
-use rollcall_core::meta::centers::Center;
-use rollcall_core::meta::cluster_settings::is_record;
-use rollcall_core::meta::overrides::is_override_id;
-use rollcall_core::meta::state::OffSince;
-use rollcall_core::meta::state::{Quota, is_reserved};
-use rollcall_core::meta::{Blacklist, MetaState, Switch};
-use rollcall_core::model::names::DataInfoId;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole};
+use rollcall_meta_core::centers::Center;
+use rollcall_meta_core::cluster_settings::is_record;
+use rollcall_meta_core::overrides::is_override_id;
+use rollcall_meta_core::state::{OffSince, Quota, is_reserved};
+use rollcall_meta_core::{Blacklist, MetaState, Switch};
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::actions::ConsoleAction;
 use super::paging::List;
-use super::parts::pane;
-use super::{PageContext, figures, instances, link, parts};
+use super::parts::{self, pane};
+use super::{PageContext, figures, instances, link};
 use crate::audit::recent_changes;
 
 /// The number of characters shown of a stored value.

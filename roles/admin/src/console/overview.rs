@@ -4,13 +4,12 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use rollcall_core::model::names::NodeId;
+use rollcall_cluster::stats::{Histogram, Stats};
 use rollcall_core::query::CoreCounts;
-use rollcall_core::stats::{Histogram, Stats};
+use rollcall_protocol::model::names::NodeId;
 
-use super::cluster;
 use super::history::{LoadSample, sum};
-use super::{PageContext, figures, parts, paths, plot};
+use super::{PageContext, cluster, figures, parts, paths, plot};
 use crate::faults::{self, HealthInputs};
 use crate::gather::{member_counts, stats};
 use crate::node::{ClusterFacts, NodeFacts, NodePhase};

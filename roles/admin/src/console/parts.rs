@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use rollcall_core::limits;
-use rollcall_core::model::names::{DataInfoId, Name};
+use rollcall_protocol::model::names::{DataInfoId, Name};
 
 use super::namespaces::Namespace;
 use super::{PageContext, figures, link};

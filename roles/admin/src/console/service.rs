@@ -4,8 +4,8 @@ use maud::{Markup, html};
 use rollcall_base::http::params::data_info_id;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::http::time::utc;
-use rollcall_core::meta::RegistrationSide;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_meta_core::RegistrationSide;
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::namespaces::Namespace;
 use super::paging::List;

@@ -4,7 +4,7 @@
 use maud::{Markup, html};
 use rollcall_base::admin_api::services::ServiceTotals;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::model::version::DatumVersion;
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::choice::{Choice, choice};
 use super::namespaces::Namespace;

@@ -6,8 +6,8 @@ use maud::{Markup, html};
 use rollcall_base::http::history::parse_filter;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::http::time::utc;
-use rollcall_core::history::{Change, HistoryEntry, HistoryFilter};
-use rollcall_core::model::names::DataInfoId;
+use rollcall_cluster::history::{Change, HistoryEntry, HistoryFilter};
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::namespaces::Namespace;
 use super::{PageContext, figures, link, parts};

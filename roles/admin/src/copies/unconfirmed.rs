@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rollcall_core::model::names::{DataInfoId, RegisterId};
-use rollcall_core::model::publisher::Publisher;
 use rollcall_core::query::{Query, Selection, SharedPublisher};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::Publisher;
 
 use crate::gather::{deadline, for_each};
 use crate::node::{AdminNode, QueryError};

@@ -1,8 +1,8 @@
 //! The state of each node, including the former members that are expected back.
 
-use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::meta::membership::UnhealthyNode;
-use rollcall_core::model::names::{Name, NodeId};
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_meta_core::membership::UnhealthyNode;
+use rollcall_protocol::model::names::{Name, NodeId};
 
 use super::own_reasons;
 use crate::node::{ClusterFacts, NodeFacts, NodePhase};

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use rollcall_base::config::redaction::redact;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::history::{Cause, Change, HistoryEntry, Note, OperatorCommand};
+use rollcall_cluster::history::{Cause, Change, HistoryEntry, Note, OperatorCommand};
 use rollcall_core::limits;
-use rollcall_core::meta::overrides::OverrideChange;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::overrides::OverrideChange;
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::DataInfoId;
 
 use crate::gather::find_datum;
 use crate::node::AdminNode;

@@ -7,10 +7,10 @@ use rollcall_base::http::history::parse_filter;
 use rollcall_base::http::params::{Params, canonical};
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::http::time::utc;
-use rollcall_core::history::HistoryFilter;
-use rollcall_core::model::names::{DataInfoId, Name};
+use rollcall_cluster::history::HistoryFilter;
 use rollcall_core::query::{Query, Selection, SubscriberRow};
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::model::names::{DataInfoId, Name};
 use serde::{Deserialize, Serialize};
 
 use super::notes;

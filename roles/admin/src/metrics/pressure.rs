@@ -1,6 +1,6 @@
 //! The metrics of what limits a node. They are present even while a core is too busy to report its own.
 
-use rollcall_core::pressure::NodePressure;
+use rollcall_cluster::pressure::NodePressure;
 
 use super::Exposition;
 

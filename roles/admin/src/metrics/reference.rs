@@ -5,7 +5,7 @@ use std::path::Path;
 use std::{env, fs};
 
 use rollcall_base::auth::node_guard::NodeGuard;
-use rollcall_core::stats::Stats;
+use rollcall_cluster::stats::Stats;
 use rollcall_io::links::LinkTable;
 use rollcall_meta::raft::RaftStatus;
 

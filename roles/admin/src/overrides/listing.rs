@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::meta::overrides::Registration;
-use rollcall_core::model::names::{DataInfoId, NodeId};
-use rollcall_core::model::publisher::Publisher;
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::instance_text::InstanceAddress;
-use rollcall_core::protocol::nacos::ServiceSettings;
 use rollcall_core::query::{ListedPublishers, Query, QueryResult, Selection};
 use rollcall_meta::database::encode;
+use rollcall_meta_core::overrides::Registration;
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::ServiceSettings;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde::{Deserialize, Serialize};
 
 use crate::copies::{CopySources, OwnPublishers};

@@ -1,9 +1,9 @@
 //! The queries with which a node collects the Nacos catalog. Their answers are bincode.
 
-use rollcall_core::cluster::slots::SlotSet;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_cluster::slots::SlotSet;
 use rollcall_core::query::names::NameQuery;
 use rollcall_core::query::totals::TotalsQuery;
+use rollcall_protocol::model::names::DataInfoId;
 use serde::{Deserialize, Serialize};
 
 use super::ScanPosition;
@@ -65,7 +65,7 @@ impl ScanFilter {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::cluster::slots::SlotCount;
+    use rollcall_cluster::slots::SlotCount;
     use rollcall_meta::database::encode;
 
     use super::*;

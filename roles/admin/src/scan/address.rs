@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use rollcall_base::http::params::canonical;
-use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_protocol::instance_text::InstanceAddress;
 
 /// A parsed search text. All spellings of an IP address or a host name are equal.
 #[derive(Debug, PartialEq, Eq)]

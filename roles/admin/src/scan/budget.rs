@@ -3,11 +3,11 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::support::listing_memory::ListingMemory;
-use rollcall_core::support::transfer_memory::TransferReservation;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::listing_memory::ListingMemory;
+use rollcall_protocol::support::transfer_memory::TransferReservation;
 
 use crate::gather::large_response_busy;
 use crate::node::{AdminNode, LargeResponsePermit, QueryError};

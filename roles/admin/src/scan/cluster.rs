@@ -7,13 +7,13 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::{Slot, SlotCount, SlotSet, SlotTable};
-use rollcall_core::gateway::Refusal;
+use rollcall_cluster::slots::{Slot, SlotCount, SlotSet, SlotTable};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::model::names::{DataInfoId, Name, NodeId};
 use rollcall_io::executor::rt;
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, Name, NodeId};
+use rollcall_protocol::refusal::Refusal;
 
 use super::budget::unavailable;
 use super::page::{Page, PagedQuery};

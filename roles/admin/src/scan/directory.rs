@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::SlotSet;
+use rollcall_cluster::slots::SlotSet;
 use rollcall_core::limits;
-use rollcall_core::model::names::{CoreId, DataInfoId};
 use rollcall_core::query::names::{ByName, NamePage, NameQuery};
 use rollcall_core::query::{Query, QueryResult};
+use rollcall_protocol::model::names::{CoreId, DataInfoId};
 
 use super::cluster::{ClusterScan, Coverage, Part, ScanError};
 use super::page::{Page, PagedQuery};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::gateway::Refusal;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::{Instance, ServiceSettings, Visibility};
 use rollcall_core::query::names::{ByName, NameQuery, ServiceContent};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::{Instance, ServiceSettings, Visibility};
+use rollcall_protocol::refusal::Refusal;
 
 use super::budget::Pacer;
 use super::directory::{self, FirstNames};

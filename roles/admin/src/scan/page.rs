@@ -1,9 +1,9 @@
 //! A page of any table: how a scan requests it, and how a node fills it from its cores.
 
-use rollcall_core::cluster::slots::SlotSet;
+use rollcall_cluster::slots::SlotSet;
 use rollcall_core::limits;
-use rollcall_core::model::names::CoreId;
 use rollcall_core::query::{PageCursor, Query, QueryResult, ResultPage};
+use rollcall_protocol::model::names::CoreId;
 use serde::{Deserialize, Serialize};
 
 use crate::gather::unexpected_answer;
@@ -89,7 +89,7 @@ pub(super) fn convert<T, R>(
 mod tests {
     use std::collections::BTreeSet;
 
-    use rollcall_core::cluster::slots::Slot;
+    use rollcall_cluster::slots::Slot;
     use rollcall_meta::database::encode;
 
     use super::*;

@@ -2,9 +2,9 @@
 
 use rollcall_base::admin_api::services::{InstanceState, Registration, RegistrationKind};
 use rollcall_base::http::params::canonical;
-use rollcall_core::meta::MetaState;
-use rollcall_core::meta::overrides::effective_instances;
 use rollcall_core::query::{PublisherRow, RegistrationRow, SharedPublisher};
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::overrides::effective_instances;
 
 pub(super) fn from_row(kind: RegistrationKind, row: &RegistrationRow) -> Registration {
     let id = &row.data_info_id;

@@ -1,13 +1,13 @@
 //! The services, registrations and connections of this node that match an operator's search.
 
 use rollcall_base::admin_api::services::{Registration, RegistrationKind};
-use rollcall_core::cluster::slots::SlotTable;
+use rollcall_cluster::slots::SlotTable;
 use rollcall_core::limits;
-use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_core::query::{
     ConnectionRow, DatumRow, PageCursor, Query, QueryResult, RegistrationRow, ResultPage,
     Selection, SharedPublisher, SubscribedRow, contains_ignoring_case,
 };
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::address::AddressSearch;

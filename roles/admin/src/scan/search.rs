@@ -1,7 +1,7 @@
 //! The view of the console and the admin API: the rows of all nodes that match a search.
 
-use rollcall_core::cluster::slots::SlotSet;
-use rollcall_core::model::names::Name;
+use rollcall_cluster::slots::SlotSet;
+use rollcall_protocol::model::names::Name;
 
 use super::cluster::{ClusterScan, Coverage, Part};
 use super::page::{Page, PagedQuery};

@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use rollcall_core::cluster::slots::SlotSet;
-use rollcall_core::gateway::Refusal;
+use rollcall_cluster::slots::SlotSet;
 use rollcall_core::limits;
-use rollcall_core::meta::overrides::{EffectiveInstance, effective_instances, listed_instances};
-use rollcall_core::model::names::{DataInfoId, NodeId};
-use rollcall_core::model::publisher::Publisher;
-use rollcall_core::protocol::nacos::{Instance, Visibility};
 use rollcall_core::query::names::ByName;
 use rollcall_core::query::{PageCursor, Selection};
+use rollcall_meta_core::overrides::{EffectiveInstance, effective_instances, listed_instances};
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::nacos::{Instance, Visibility};
+use rollcall_protocol::refusal::Refusal;
 
 use super::budget::{Pacer, core_failure};
 use super::cluster::{ClusterScan, Coverage, Part};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use rollcall_core::cluster::slots::SlotTable;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::model::publisher::Publisher;
+use rollcall_cluster::slots::SlotTable;
 use rollcall_core::query::{PageCursor, Query, QueryResult, ResultPage, Selection};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::Publisher;
 
 use super::page::{self, Page, Table, convert};
 use crate::copies::lacking_slots;

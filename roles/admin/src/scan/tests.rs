@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
-use rollcall_core::cluster::slots::{SlotRow, SlotTable, TableVersion};
-use rollcall_core::gateway::Refusal;
+use rollcall_cluster::slots::{SlotRow, SlotTable, TableVersion};
 use rollcall_core::limits;
-use rollcall_core::model::names::{CoreId, DataInfoId, Name, NodeId};
-use rollcall_core::protocol::nacos::{Instance, Visibility};
 use rollcall_core::query::PublisherRow;
+use rollcall_protocol::model::names::{CoreId, DataInfoId, Name, NodeId};
+use rollcall_protocol::nacos::{Instance, Visibility};
+use rollcall_protocol::refusal::Refusal;
 
 use super::*;
 use crate::fake::{self, FakeCore, FakeNode};

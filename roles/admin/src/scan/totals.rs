@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::SlotSet;
-use rollcall_core::gateway::Refusal;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::instance_text::InstanceAddress;
-use rollcall_core::protocol::nacos::{Instance, Visibility};
+use rollcall_cluster::slots::SlotSet;
 use rollcall_core::query::names::ByName;
 use rollcall_core::query::totals::{RegistryTotals, TotalsQuery};
 use rollcall_core::query::{Query, QueryResult};
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::{Instance, Visibility};
+use rollcall_protocol::refusal::Refusal;
 
 use super::budget::Pacer;
 use super::cluster::{ClusterScan, Coverage, Part, ScanError};

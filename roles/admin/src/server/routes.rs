@@ -13,9 +13,9 @@ use std::sync::LazyLock;
 
 use hyper::Method;
 use rollcall_base::http::reply::{ApiError, Produces};
-use rollcall_core::auth::AdminRole;
-use rollcall_core::history::Cause;
-use rollcall_core::meta::Switch;
+use rollcall_cluster::history::Cause;
+use rollcall_meta_core::Switch;
+use rollcall_meta_core::auth::AdminRole;
 
 use super::handler::{BoxedHandler, Handler};
 use crate::Role;

@@ -3,8 +3,8 @@
 use hyper::header::SET_COOKIE;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_io::http::{HttpResponse, RequestHead};
+use rollcall_meta_core::auth::{AccessKey, AdminRole};
 
 use super::AdminServer;
 use crate::api::ApiCall;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rollcall_core::limits;
-use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::{BusyRow, Query, QueryResult};
+use rollcall_protocol::model::names::DataInfoId;
 
 use crate::gather;
 use crate::node::{AdminNode, QueryError};

@@ -6,17 +6,17 @@ use std::sync::Arc;
 
 use rollcall_base::http::params::canonical;
 use rollcall_base::text::printable::printable;
-use rollcall_core::auth::{AccessKeys, KeyEdits};
 use rollcall_core::gateway::cut_offs::{AccessLoss, ClientAccess, KeyPlan, key_names};
 use rollcall_core::gateway::stored::unlisted_by;
 use rollcall_core::gateway::{Guard, KeyChange, Revocation};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::MetaState;
-use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::query::{
     ConfiguratorRow, Query, RegistrationRow, Selection, SharedPublisher, SubscriberRow,
 };
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::auth::{AccessKeys, KeyEdits};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, Name};
 use serde::{Deserialize, Serialize};
 
 use super::SurveyResults;

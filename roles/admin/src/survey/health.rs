@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::{PageCursor, Query, QueryResult, Selection};
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::services::{HealthCounts, ServiceSummary, count_health};
 use crate::gather::{cores, deadline, too_slow};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use rollcall_base::admin_api::config_store::ClusterListeners;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::ConfigKey;
-use rollcall_core::model::listeners::{ListenerList, ListenerState};
-use rollcall_core::model::names::CoreId;
 use rollcall_core::query::{Query, QueryResult};
+use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_protocol::model::listeners::{ListenerList, ListenerState};
+use rollcall_protocol::model::names::CoreId;
 
 use super::SurveyResults;
 use crate::gather::{cores, unexpected_answer};

@@ -7,9 +7,9 @@ use std::collections::btree_map::Entry;
 use rollcall_base::admin_api::services::{ServiceEntry, ServiceTotals};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::model::names::{DataInfoId, Name};
-use rollcall_core::protocol::nacos::tools;
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::model::names::{DataInfoId, Name};
+use rollcall_protocol::nacos::tools;
 
 use super::health::{self, HealthFilter, cluster_health};
 use super::services::ServiceSummary;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::model::names::NodeId;
-use rollcall_core::pressure::NodePressure;
+use rollcall_cluster::pressure::NodePressure;
+use rollcall_protocol::model::names::NodeId;
 
 use crate::node::AdminNode;
 use crate::peer_query::Survey;

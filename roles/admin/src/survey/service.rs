@@ -5,11 +5,11 @@ use std::ops::Range;
 
 use rollcall_base::http::params::canonical;
 use rollcall_core::limits;
-use rollcall_core::meta::RegistrationSide;
-use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::query::{
     PublisherRow, Query, RegistrationRow, Selection, SharedPublisher, SubscriberRow,
 };
+use rollcall_meta_core::RegistrationSide;
+use rollcall_protocol::model::names::{DataInfoId, Name};
 use serde::{Deserialize, Serialize};
 
 use super::{SurveyResults, survey_cluster};

@@ -1,9 +1,9 @@
 //! The counts that the list of services shows for each one.
 
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::overrides::effective_instances;
-use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::{Query, Selection, SharedPublisher};
+use rollcall_meta_core::overrides::effective_instances;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
 use serde::{Deserialize, Serialize};
 
 use crate::gather::for_each;

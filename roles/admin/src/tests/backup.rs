@@ -1,11 +1,11 @@
 //! Restores and their previews.
 
-use rollcall_core::auth::{
+use rollcall_meta_core::auth::{
     ANONYMOUS, AccessKey, AdminRole, NacosTokens, PasswordHash, public_value,
 };
-use rollcall_core::meta::cluster_settings::nacos_tokens_id;
-use rollcall_core::meta::{MetaCommand, Switch};
-use rollcall_core::model::names::DataInfoId;
+use rollcall_meta_core::cluster_settings::nacos_tokens_id;
+use rollcall_meta_core::{MetaCommand, Switch};
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::*;
 

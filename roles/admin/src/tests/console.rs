@@ -1,11 +1,11 @@
 //! The console's pages, sign-in and actions.
 
 use rollcall_base::config::MaskedString;
-use rollcall_core::auth::{AccessKey, AdminRole};
-use rollcall_core::cluster::link::Secret;
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_cluster::link::Secret;
 use rollcall_core::query::DatumRow;
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::auth::{AccessKey, AdminRole};
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::*;
 

@@ -1,10 +1,10 @@
 //! Every row of a long list in the console can be reached.
 
-use rollcall_core::auth::{AccessKey, AdminRole};
-use rollcall_core::meta::{MetaCommand, namespaces};
-use rollcall_core::model::listeners::{ListenerRow, ListenerState};
-use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::DatumRow;
+use rollcall_meta_core::auth::{AccessKey, AdminRole};
+use rollcall_meta_core::{MetaCommand, namespaces};
+use rollcall_protocol::model::listeners::{ListenerRow, ListenerState};
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::*;
 

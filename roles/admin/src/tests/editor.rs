@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use rollcall_base::config::MaskedString;
-use rollcall_core::auth::{AccessKey, AdminRole};
-use rollcall_core::cluster::link::Secret;
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::config_store::{ConfigCommand, ConfigCondition};
+use rollcall_cluster::link::Secret;
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::auth::{AccessKey, AdminRole};
+use rollcall_meta_core::config_store::{ConfigCommand, ConfigCondition};
 
 use super::*;
 use crate::config_store::record::{self, ConfigRecord};

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::config_store::{ConfigCommand, ConfigCondition, ConfigEntry};
+use rollcall_base::admin_api::import_report::ImportAction;
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::config_store::{ConfigCommand, ConfigCondition, ConfigEntry};
 
 use super::*;
 use crate::auth::config_store_rights::ConfigRights;
 use crate::config_store::ConfigEditor;
-use crate::config_store::import::{CheckedImport, Consent, ImportAction};
+use crate::config_store::import::{CheckedImport, Consent};
 use crate::config_store::record::{self, ConfigRecord};
 
 fn entry(content: &str) -> Arc<ConfigEntry> {

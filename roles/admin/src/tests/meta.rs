@@ -223,7 +223,7 @@ fn sessions_stop_only_after_pushing_was_stopped() {
 
 #[test]
 fn a_lagging_node_does_not_take_a_change_for_one_without_effect() {
-    use rollcall_core::meta::address_lists::AddressList::GrayOpen;
+    use rollcall_meta_core::address_lists::AddressList::GrayOpen;
 
     let node = golden();
     node.cluster.replace(Some(crate::fake::two_nodes()));
@@ -239,12 +239,12 @@ fn a_lagging_node_does_not_take_a_change_for_one_without_effect() {
 
 #[test]
 fn a_lagging_node_removes_a_data_center_that_it_has_not_seen_yet() {
-    use rollcall_core::meta::centers::Center;
+    use rollcall_meta_core::centers::Center;
 
     let node = golden();
     node.cluster.replace(Some(crate::fake::two_nodes()));
     let west = Center { name: "west".into(), servers: vec!["10.1.0.1:9600".into()] };
-    let added = rollcall_core::meta::MetaCommand::Put {
+    let added = rollcall_meta_core::MetaCommand::Put {
         data_info_id: Center::id("west"),
         version: 1,
         value: west.value(),

@@ -1,6 +1,6 @@
 //! Shedding, the connection limit and throttling are shown, and are no faults.
 
-use rollcall_core::pressure::NodePressure;
+use rollcall_cluster::pressure::NodePressure;
 
 use super::*;
 

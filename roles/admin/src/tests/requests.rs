@@ -1,6 +1,6 @@
 //! Behavior common to all routes: errors, methods, content types and access control.
 
-use rollcall_core::auth::{AccessKey, AdminRole};
+use rollcall_meta_core::auth::{AccessKey, AdminRole};
 
 use super::*;
 
@@ -162,11 +162,11 @@ fn read_only_callers_see_no_registration_ids() {
 #[test]
 fn the_operate_role_cannot_store_a_key_as_a_value() {
     let node = golden();
-    let root = rollcall_core::cluster::link::Secret::new(b"what only the nodes know")
-        .expect("long enough");
+    let root =
+        rollcall_cluster::link::Secret::new(b"what only the nodes know").expect("long enough");
     let key = AccessKey::new(Vec::new(), Vec::new(), AdminRole::Operate, 1);
     let secret = key.secret(&root, "clerk");
-    let put = rollcall_core::meta::MetaCommand::Put {
+    let put = rollcall_meta_core::MetaCommand::Put {
         data_info_id: AccessKey::id("clerk"),
         version: 1,
         value: key.value(),

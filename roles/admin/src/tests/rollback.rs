@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::config_store::{
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigVersion, HistoryCursor,
 };
 

@@ -1,6 +1,6 @@
 //! Access keys, and the tokens of Nacos. A response may hold a secret, so no type has `Debug`.
 
-use rollcall_core::auth::{AdminRole, Pattern};
+use rollcall_meta_core::auth::{AdminRole, Pattern};
 use serde::{Deserialize, Serialize};
 
 /// An item of `/api/access`, and the data of `/api/access/add` and `/api/access/rotate`.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use rollcall_core::model::names::DataInfoId;
+use rollcall_protocol::model::names::DataInfoId;
 use serde::{Deserialize, Serialize};
 
 /// The first section of `/api/operators`. Commands pass on all sections as they are.

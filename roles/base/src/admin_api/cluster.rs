@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::pressure::NodePressure;
-use rollcall_core::stats::Stats;
+use rollcall_cluster::pressure::NodePressure;
+use rollcall_cluster::stats::Stats;
 use serde::{Deserialize, Serialize};
 
 /// `/api/cluster` on a member of a cluster. The defaults let it read a [`StandaloneView`] too.

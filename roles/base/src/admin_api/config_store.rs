@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use rollcall_core::meta::config_store::{ConfigEntry, GrayRule};
-use rollcall_core::model::listeners::ListenerList;
-use rollcall_core::model::names::Name;
+use rollcall_meta_core::config_store::{ConfigEntry, GrayRule};
+use rollcall_protocol::model::listeners::ListenerList;
+use rollcall_protocol::model::names::Name;
 use serde::{Deserialize, Serialize};
 
 /// `/api/config`, and an item of the lists. It has no `Debug`, so that it cannot be logged.

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use rollcall_core::model::names::{DataInfoId, Name};
+use rollcall_protocol::model::names::{DataInfoId, Name};
 use serde::{Deserialize, Serialize};
 
 /// `/api/history` and `/v1/history`.

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use rollcall_core::meta::overrides::EffectiveInstance;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::instance::InstanceText;
-use rollcall_core::protocol::nacos::{MetadataMap, placeholder};
+use rollcall_meta_core::overrides::EffectiveInstance;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::instance::InstanceText;
+use rollcall_protocol::nacos::{MetadataMap, placeholder};
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// `/api/instances` and `/v1/instances`.

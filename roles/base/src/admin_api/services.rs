@@ -1,6 +1,6 @@
 //! The services, registrations and clients of all nodes.
 
-use rollcall_core::model::names::DataInfoId;
+use rollcall_protocol::model::names::DataInfoId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

@@ -5,7 +5,7 @@
 use std::io::{self, ErrorKind, Read};
 
 use rollcall_core::limits;
-use rollcall_core::protocol::http;
+use rollcall_protocol::http;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -4,8 +4,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use rollcall_core::machine::Instant;
-use rollcall_core::support::address_key::AddressKey;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::support::address_key::AddressKey;
 
 const BUCKETS: usize = 1_024;
 

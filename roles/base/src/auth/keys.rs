@@ -1,11 +1,10 @@
 //! The root secret from which the secrets of access keys are derived. Only the nodes of the cluster
 //! know it.
 
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
-use rollcall_core::cluster::link::Secret;
+use rollcall_cluster::link::Secret;
 use rollcall_io::file::replace;
 use rollcall_io::host::random_bytes;
 

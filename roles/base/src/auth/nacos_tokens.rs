@@ -1,9 +1,9 @@
 //! Verifies the JSON Web Tokens that Nacos issued to imported users.
 
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation};
-use rollcall_core::auth::AccessKeys;
 use rollcall_core::gateway::Principal;
 use rollcall_core::limits;
+use rollcall_meta_core::auth::AccessKeys;
 use serde::Deserialize;
 
 #[derive(Deserialize)]

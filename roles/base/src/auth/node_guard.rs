@@ -5,17 +5,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rollcall_core::auth::{AccessKey, LoginLink, PasswordClaim, PasswordHash, PasswordMatch};
-use rollcall_core::cluster::link::Secret;
+use rollcall_cluster::link::Secret;
 use rollcall_core::gateway::{
-    Attempt, ConnectionIdentity, Credential, EstablishedKeys, Guard, Principal, Protocol, Refusal,
-    RefusalKind, RefusalLimiter, Throttle, Verdict,
+    Attempt, ConnectionIdentity, Credential, EstablishedKeys, Guard, Principal, Protocol,
+    RefusalLimiter, Throttle, Verdict,
 };
 use rollcall_core::limits;
-use rollcall_core::meta::MetaState;
-use rollcall_core::protocol::nacos::credentials::is_nacos_token;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::Preparation;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::auth::{AccessKey, LoginLink, PasswordClaim, PasswordHash, PasswordMatch};
+use rollcall_protocol::nacos::credentials::is_nacos_token;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::delay_filter::DelayFilter;
 use super::nacos_tokens;
@@ -312,7 +313,7 @@ mod tests {
     use std::sync::mpsc;
     use std::thread;
 
-    use rollcall_core::auth::AdminRole;
+    use rollcall_meta_core::auth::AdminRole;
 
     use super::*;
 

@@ -11,16 +11,16 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use rollcall_core::auth::{
-    AccessKeys, LateLogins, PasswordCache, PasswordClaim, PasswordHash, PasswordJob, PasswordMatch,
-    PasswordQueue,
-};
 use rollcall_core::gateway::Attempt;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::host;
 use rollcall_io::http::Preparation;
+use rollcall_meta_core::auth::{
+    AccessKeys, LateLogins, PasswordCache, PasswordClaim, PasswordHash, PasswordJob, PasswordMatch,
+    PasswordQueue,
+};
 
 use super::node_guard::lock;
 

@@ -3,8 +3,8 @@
 use std::str::FromStr;
 
 use rollcall_core::limits;
-use rollcall_core::meta::centers::{Center, DISCOVERY};
-use rollcall_core::model::names::Name;
+use rollcall_meta_core::centers::{Center, DISCOVERY};
+use rollcall_protocol::model::names::Name;
 use serde::{Serialize, Serializer};
 
 use super::advertise::Advertise;

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use rollcall_core::cluster::link::Secret;
+use rollcall_cluster::link::Secret;
 use rollcall_core::limits;
 use serde::{Serialize, Serializer};
 
@@ -161,7 +161,7 @@ impl ClusterConfig {
             ));
         }
         if !self.is_enabled() {
-            if node.roles != rollcall_core::cluster::link::Roles::ALL {
+            if node.roles != rollcall_cluster::link::Roles::ALL {
                 settings.conflict(format!(
                     "[node] roles = {}: a standalone node runs all roles; to join a cluster, list its meta nodes in [cluster] meta (--meta)",
                     node.roles

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use rollcall_core::protocol::dns::{Name, names};
+use rollcall_protocol::dns::{Name, names};
 use serde::{Serialize, Serializer};
 
 use super::items;
@@ -33,7 +33,7 @@ pub struct Domain(pub Name);
 
 /// Networks and their zones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ZoneSetting(pub rollcall_core::protocol::dns::NetworkZones);
+pub struct ZoneSetting(pub rollcall_protocol::dns::NetworkZones);
 
 impl FromStr for Domain {
     type Err = ();
@@ -56,7 +56,7 @@ impl FromStr for ZoneSetting {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
-        let zones = rollcall_core::protocol::dns::NetworkZones::parse(items(text));
+        let zones = rollcall_protocol::dns::NetworkZones::parse(items(text));
         zones.map(Self).ok_or(())
     }
 }

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use rollcall_core::auth::ANONYMOUS;
 use rollcall_core::limits;
+use rollcall_meta_core::auth::ANONYMOUS;
 use serde::Serialize;
 
 use super::masked::MaskedString;

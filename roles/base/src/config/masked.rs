@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use rollcall_core::encoding::saved_text::unquote;
+use rollcall_protocol::encoding::saved_text::unquote;
 use serde::{Serialize, Serializer};
 use zeroize::Zeroizing;
 

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use rollcall_core::limits;
-use rollcall_core::protocol::nacos::{ContextPath, Visibility};
+use rollcall_protocol::nacos::{ContextPath, Visibility};
 use serde::Serialize;
 
 use super::items;

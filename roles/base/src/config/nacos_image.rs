@@ -2,8 +2,9 @@
 //!
 //! A node obeys none of them. It names each with its equivalent, but never its value, which may be secret.
 
+use rollcall_protocol::encoding::saved_text::{trim, unquote};
+
 use super::misspelled::is_service_link;
-use rollcall_core::encoding::saved_text::{trim, unquote};
 
 /// How to get what the variables in `LOGIN_SWITCHES` ask for.
 pub const LOGIN_ADVICE: &str = "to require logins, set ROLLCALL__ACCESS__FIRST_PASSWORD or ROLLCALL__ACCESS__FIRST_PASSWORD_FILE";

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use rollcall_core::support::networks::Networks;
+use rollcall_protocol::support::networks::Networks;
 use serde::{Serialize, Serializer};
 
 use super::items;

@@ -6,9 +6,9 @@ use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use rollcall_core::cluster::link::Roles;
+use rollcall_cluster::link::Roles;
 use rollcall_core::limits;
-use rollcall_core::model::names::{DEFAULT_DATA_CENTER, DEFAULT_ZONE};
+use rollcall_protocol::model::names::{DEFAULT_DATA_CENTER, DEFAULT_ZONE};
 use serde::{Serialize, Serializer};
 
 use super::advertise::Advertise;

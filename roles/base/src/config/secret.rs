@@ -4,9 +4,9 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rollcall_core::cluster::link::Secret;
-use rollcall_core::encoding::saved_text;
+use rollcall_cluster::link::Secret;
 use rollcall_core::limits;
+use rollcall_protocol::encoding::saved_text;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
 use super::error::SettingOrigin;

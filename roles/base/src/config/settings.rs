@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
-use rollcall_core::encoding::saved_text;
+use rollcall_protocol::encoding::saved_text;
 
 use super::error::{ConfigError, ConfigErrors, SettingOrigin, environment_variable};
 use super::nacos_image::NacosImageVariables;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rollcall_core::meta::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
+use rollcall_meta_core::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
 
 use super::archive::Export;
 
@@ -38,7 +38,7 @@ pub fn move_to_default(export: &mut Export, is_default: impl Fn(&str) -> bool) {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::meta::config_store::{ConfigAttributes, ConfigKey};
+    use rollcall_meta_core::config_store::{ConfigAttributes, ConfigKey};
 
     use super::*;
 

@@ -16,10 +16,10 @@ mod writer;
 use std::collections::BTreeSet;
 use std::io::{Read, Seek};
 
-use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey};
-use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey};
+use rollcall_protocol::encoding::saved_text;
+use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 
 use crate::config_store::imported_entry::ImportedAttributes;
 use crate::config_store::kind::has_extension;

@@ -10,9 +10,9 @@ use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::Path;
 
-use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey, dump};
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, dump};
+use rollcall_protocol::encoding::saved_text;
 
 use super::archive::{
     self, Export, FileSet, FolderFiles, Grouping, ReadOptions, Source, UnlistedFiles, ZippedFiles,

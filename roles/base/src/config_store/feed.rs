@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigKey, ConfigStore};
+use rollcall_meta_core::config_store::{ConfigKey, ConfigStore};
 
 /// The size of the filter of listened keys. A collision costs a wakeup.
 const FILTER_WORDS: usize = 1024;

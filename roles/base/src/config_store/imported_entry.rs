@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rollcall_core::meta::config_store::{ConfigAttributes, ConfigEntry, ConfigKey};
+use rollcall_meta_core::config_store::{ConfigAttributes, ConfigEntry, ConfigKey};
 
 use super::kind::{inferred_kind, known_kind};
 

@@ -9,14 +9,16 @@ use std::time::Duration;
 use std::{mem, thread};
 
 use bytes::Bytes;
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::ConfigEntry;
-use rollcall_core::support::transfer_memory::{TransferKind, TransferMemory, TransferReservation};
 use rollcall_io::buffer_budget::reserve_transfer;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, Interrupted};
+use rollcall_meta_core::config_store::ConfigEntry;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::transfer_memory::{
+    TransferKind, TransferMemory, TransferReservation,
+};
 
 use super::archive::{self, ExportFormat};
 

@@ -7,16 +7,17 @@ mod writer;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
-use rollcall_core::history::{
+use rollcall_cluster::history::{
     Block, BlockPool, HistoryFilter, HistoryPage, Note, Search, Series, entries_in,
 };
 use rollcall_core::limits;
-use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::rt;
+use rollcall_protocol::model::names::NodeId;
 
 use writer::{HistoryWriter, Job};
 

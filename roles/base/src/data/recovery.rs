@@ -13,17 +13,18 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
-use rollcall_core::cluster::slots;
+use rollcall_cluster::slots;
 use rollcall_core::data::journal::manifest::{CurrentGeneration, ManifestError};
 use rollcall_core::data::journal::replay::Replayed;
 use rollcall_core::data::journal::segment::HeaderError;
 use rollcall_core::data::journal::{Durability, ExistingLog};
-use rollcall_core::model::names::{CoreId, Interner};
-use rollcall_core::support::tables::Seed;
 use rollcall_io::file::{DiskError, JournalFolder, read_if_exists, replace, set_aside};
 use rollcall_io::host;
+use rollcall_protocol::model::names::{CoreId, Interner};
+use rollcall_protocol::support::tables::Seed;
 
 use shard::{ShardEnd, ShardReadOptions, ShardReplayer};
 

@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, FORWARDED, HOST, HeaderName, HeaderValue};
-use rollcall_core::auth::{AccessKey, AccessKeys};
-use rollcall_core::cluster::link::Secret;
+use rollcall_cluster::link::Secret;
 use rollcall_core::gateway::{Attempt, GuessTarget, Verdict};
-use rollcall_core::meta::MetaState;
-use rollcall_core::protocol::proxy;
 use rollcall_io::http::RequestHead;
 use rollcall_io::tls::PeerCertificate;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::auth::{AccessKey, AccessKeys};
+use rollcall_protocol::proxy;
 
 use super::browser::is_from_browser;
 use super::reply::ApiError;

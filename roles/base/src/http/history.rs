@@ -1,6 +1,6 @@
 //! Parses the parameters of a history query.
 
-use rollcall_core::history::HistoryFilter;
+use rollcall_cluster::history::HistoryFilter;
 use rollcall_core::limits;
 
 use super::params::Params;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange};
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::overrides::{EffectiveInstance, OverrideChange};
 use serde::Deserialize;
 
 use super::reply;

@@ -5,8 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use rollcall_core::limits;
-use rollcall_core::model::names::{DataInfoId, Name};
-use rollcall_core::protocol::http::{ParameterError, Parameters, parameters};
+use rollcall_protocol::http::{ParameterError, Parameters, parameters};
+use rollcall_protocol::model::names::{DataInfoId, Name};
 use serde_json::Value;
 
 use crate::http::reply::{ApiError, check_type};

@@ -2,8 +2,8 @@
 
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue, USER_AGENT};
-use rollcall_core::encoding::json_keys::KeyRenamer;
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::encoding::json_keys::KeyRenamer;
 
 use super::reply;
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::{HeaderMap, StatusCode};
-use rollcall_core::gateway::{Refusal, RefusalKind};
-use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde::Serialize;
 
 use crate::config::redaction::{redact, redact_echo};

@@ -3,8 +3,8 @@
 //! A Nacos spelling counts only where Rollcall's own is missing or empty, so a request that has both
 //! keeps its meaning.
 
-use rollcall_core::protocol::http::{ParameterError, Parameters};
-use rollcall_core::protocol::nacos::tools;
+use rollcall_protocol::http::{ParameterError, Parameters};
+use rollcall_protocol::nacos::tools;
 
 /// The instance id that a request selects, either literally or by the name of its namespace. It is
 /// empty if the request has neither.

@@ -12,19 +12,18 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use rollcall_core::cluster::exchange::{ToData, ToSession};
-use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::exchange::{ToData, ToSession};
+use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_core::data::{self, Data};
 use rollcall_core::engine::Observer;
 use rollcall_core::limits;
-use rollcall_core::machine::Now;
-use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeId, RegisterId};
-use rollcall_core::model::version::DatumVersion;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::{self, Session};
-use rollcall_io::log_limit::LogLimiter;
-
 use rollcall_core::worker::NodeLabels;
+use rollcall_io::log_limit::LogLimiter;
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, NodeId, RegisterId};
+use rollcall_protocol::model::version::DatumVersion;
 
 /// How long one sample of services is traced.
 const SAMPLE_PERIOD_MS: u64 = 10_000;
@@ -240,7 +239,7 @@ fn is_sampled(now: Now, service: &DataInfoId, one_in: u32) -> bool {
 mod tests {
     use std::collections::BTreeSet;
 
-    use rollcall_core::machine::Instant;
+    use rollcall_protocol::machine::Instant;
 
     use super::*;
 

@@ -2,13 +2,14 @@
 
 use std::net::SocketAddr;
 
-use rollcall_core::gateway::{Caller, Guard, Refusal, RefusalKind};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::Visibility;
-use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
-use rollcall_core::protocol::nacos::tools::switches::NacosSwitch;
-use rollcall_core::protocol::nacos::tools::{NacosPage, NamePattern, ToolApi};
-use rollcall_core::support::listing_memory::UnreadListing;
+use rollcall_core::gateway::{Caller, Guard};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::Visibility;
+use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
+use rollcall_protocol::nacos::tools::switches::NacosSwitch;
+use rollcall_protocol::nacos::tools::{NacosPage, NamePattern, ToolApi};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::listing_memory::UnreadListing;
 
 /// A query, and who asks it. The answer shows only what the caller may see.
 #[derive(Debug)]

@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
+use rollcall_cluster::history::HistoryFilter;
+use rollcall_core::gateway::Caller;
 use rollcall_core::gateway::config_store::ConfigOutcome;
 use rollcall_core::gateway::probes::ClusterPorts;
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Refusal};
-use rollcall_core::history::HistoryFilter;
-use rollcall_core::meta::config_store::{
+use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigEntry, ConfigVersion, KeptAttributes, VersionPage, VersionQuery,
 };
-use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange};
-use rollcall_core::model::names::{DataInfoId, NodeId};
-use rollcall_core::protocol::dns::{NameMatch, NameSearch};
-use rollcall_core::protocol::instance_text::InstanceAddress;
-use rollcall_core::support::transfer_memory::TransferReservation;
+use rollcall_meta_core::overrides::{EffectiveInstance, OverrideChange};
+use rollcall_protocol::dns::{NameMatch, NameSearch};
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::refusal::Refusal;
+use rollcall_protocol::support::transfer_memory::TransferReservation;
 
 use super::catalog::{CatalogBody, CatalogRequest, ToolError};
 

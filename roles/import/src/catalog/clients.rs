@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rollcall_base::output::warn;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::tools::namespace_name;
-use rollcall_core::protocol::nacos::{Instance, NacosService};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::tools::namespace_name;
+use rollcall_protocol::nacos::{Instance, NacosService};
 use serde::Deserialize;
 
 use super::location::InstanceLocation;

@@ -1,6 +1,6 @@
 //! Matches the instances in different lists of Nacos.
 
-use rollcall_core::protocol::nacos::Instance;
+use rollcall_protocol::nacos::Instance;
 
 /// What identifies an instance of a service in every list of Nacos.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rollcall_core::limits;
-use rollcall_core::protocol::nacos::settings::InstanceCheck;
-use rollcall_core::protocol::nacos::tools::grouped_name;
-use rollcall_core::protocol::nacos::{Instance, NacosService, ServiceSettings};
+use rollcall_protocol::nacos::settings::InstanceCheck;
+use rollcall_protocol::nacos::tools::grouped_name;
+use rollcall_protocol::nacos::{Instance, NacosService, ServiceSettings};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -5,9 +5,9 @@ use std::sync::Mutex;
 
 use rollcall_base::admin_api::config_store::{EntryDescription, EntryWrite};
 use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
-use rollcall_core::meta::namespaces;
 use rollcall_core::migration::ledger::{CopyMark, CopyStep, fingerprint};
 use rollcall_core::migration::mapping;
+use rollcall_meta_core::namespaces;
 use serde_json::{Value, json};
 
 use super::entry::EntryName;

@@ -3,9 +3,9 @@
 use std::fmt;
 
 use rollcall_base::config_store::kind::known_kind;
-use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
 use rollcall_core::migration;
 use rollcall_core::migration::ledger::fingerprint;
+use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
 
 use super::record::VersionRecord;
 use crate::job::ImportJob;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
 use rollcall_core::migration::ledger::fingerprint;
+use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
 
 use super::entry::{EntryName, namespace_of};
 use super::schedule::{EntryListing, ListedEntry};
@@ -12,7 +12,8 @@ use crate::Fallible;
 use crate::job::{ImportJob, in_parallel};
 use crate::response::nacos::{EntryRow, PageSize, RowPage};
 use crate::routes::NacosRoute;
-use crate::tally::{CopyOutcome, ItemKind::Config};
+use crate::tally::CopyOutcome;
+use crate::tally::ItemKind::Config;
 
 /// The average time between two requests for lists.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(333);

@@ -8,7 +8,7 @@ use std::collections::btree_map::Entry;
 
 use rollcall_base::admin_api::instances::{InstanceJson, InstanceOverride, OverrideList};
 use rollcall_base::output::{report, warn};
-use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_protocol::instance_text::InstanceAddress;
 use serde_json::{Value, json};
 
 use super::{OfflineStage, ServiceAddress, change_override, name_of};

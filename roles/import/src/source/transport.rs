@@ -6,8 +6,8 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use rollcall_base::config::password_text::likely_mistakes;
-use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
+use rollcall_protocol::encoding::saved_text;
 use ureq::http::{Response, Uri};
 use ureq::tls::{PemItem, TlsConfig, parse_pem};
 use ureq::{Agent, Body, RequestBuilder};

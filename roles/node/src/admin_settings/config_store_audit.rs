@@ -2,8 +2,8 @@
 
 use rollcall_admin::{ProposalError, ProposalOutcome};
 use rollcall_core::gateway::config_store::size_warning;
-use rollcall_core::meta::config_store::{ConfigCommand, ConfigStore, ConfigWrite, GrayChange};
-use rollcall_core::meta::consensus::NotCommitted;
+use rollcall_meta_core::config_store::{ConfigCommand, ConfigStore, ConfigWrite, GrayChange};
+use rollcall_meta_core::consensus::NotCommitted;
 
 /// Audits a write. `stores` has this node's entries before and after its batch.
 pub(super) fn audit(

@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use futures_channel::oneshot;
 use rollcall_base::config::Config;
 use rollcall_core::limits;
-use rollcall_core::meta::MetaState;
-use rollcall_core::meta::config_store::{ConfigVersion, HistoryCursor};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_meta::store::{
     HistoryError, HistoryReader, HistoryRetention, SettingsStore, VersionBytes,
 };
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::config_store::{ConfigVersion, HistoryCursor};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 

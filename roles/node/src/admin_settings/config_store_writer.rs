@@ -11,16 +11,16 @@ use std::sync::Arc;
 use futures_channel::oneshot;
 use rollcall_admin::{ConfigStoreFacts, Pending, ProposalError, ProposalOutcome};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::config_store::{
-    BatchContext, ConfigBatch, ConfigRefusal, ConfigResult, ConfigStore, ConfigWrite,
-    ConfigWriteQueue, HistoryCursor,
-};
-use rollcall_core::meta::consensus::NotCommitted;
-use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::host;
+use rollcall_meta_core::config_store::{
+    BatchContext, ConfigBatch, ConfigRefusal, ConfigResult, ConfigStore, ConfigWrite,
+    ConfigWriteQueue, HistoryCursor,
+};
+use rollcall_meta_core::consensus::NotCommitted;
+use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal};
+use rollcall_protocol::machine::Instant;
 
 use super::AdminSettings;
 use super::config_store_audit::audit;

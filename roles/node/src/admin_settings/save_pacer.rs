@@ -7,9 +7,9 @@ use std::cell::Cell;
 
 use futures_channel::oneshot;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
+use rollcall_protocol::machine::Instant;
 
 /// Decides when the next write of the settings file starts.
 #[derive(Default)]

@@ -13,26 +13,24 @@ use rollcall_admin::{
 };
 use rollcall_base::data::history::HistoryStore;
 use rollcall_base::messages::ToControl;
-use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable, TableChange};
+use rollcall_cluster::pressure::NodePressure;
+use rollcall_cluster::slots::{NodeState, Slot, SlotRow, SlotTable, TableChange};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::config_store::{
-    ConfigAuthor, ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
-};
+use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
 use rollcall_core::worker::ToCore;
 use rollcall_core::worker::client_move::ClientMove;
-
-use rollcall_core::meta::membership::Problem;
-use rollcall_core::meta::{MetaCommand, MetaState};
-use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
-use rollcall_core::pressure::NodePressure;
-use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
-use rollcall_core::support::listing_memory::ListingMemory;
 use rollcall_io::clock::Clock;
-use rollcall_io::executor;
-use rollcall_io::interfaces;
 use rollcall_io::links::LinkEndpoint;
+use rollcall_io::{executor, interfaces};
 use rollcall_meta::raft::RecoveryPoint;
+use rollcall_meta_core::config_store::{
+    ConfigAuthor, ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
+};
+use rollcall_meta_core::membership::Problem;
+use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId};
+use rollcall_protocol::support::listing_memory::ListingMemory;
 
 use super::Control;
 use crate::core_client::{timed_out, total_affected};

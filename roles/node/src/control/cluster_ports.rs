@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use rollcall_core::cluster::link::Advertised;
+use rollcall_cluster::link::Advertised;
 use rollcall_core::gateway::probes::{ClusterPorts, NodePorts};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::{interfaces, tcp_client};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 use super::Control;
 

@@ -6,14 +6,15 @@ use rollcall_admin::audit::audit_change;
 use rollcall_admin::config_checks::{warnings, with_base};
 use rollcall_admin::{AdminNode, ProposalError, ProposalOutcome};
 use rollcall_base::messages::ClientConfigWrite;
-use rollcall_core::auth::AccessKey;
+use rollcall_core::gateway::Caller;
 use rollcall_core::gateway::config_store::ConfigOutcome;
-use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
-use rollcall_core::meta::MetaRefusal;
-use rollcall_core::meta::config_store::{
+use rollcall_meta_core::MetaRefusal;
+use rollcall_meta_core::auth::AccessKey;
+use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigRefusal, ConfigVersion,
     ConfigWrite, VersionPage, VersionQuery,
 };
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Control;
 

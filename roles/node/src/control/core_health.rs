@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::cluster::load::{LoadSigns, LoadWatch};
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::membership::{CoreWatch, Problem};
-use rollcall_core::model::names::CoreId;
+use rollcall_cluster::load::{LoadSigns, LoadWatch};
+use rollcall_meta_core::membership::{CoreWatch, Problem};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::CoreId;
 
 /// The health of the cores. In a cluster, the membership machine probes them instead.
 pub(super) struct CoreHealth {

@@ -6,10 +6,10 @@ use std::convert::Infallible;
 
 use rollcall_admin::{AdminNode, settings};
 use rollcall_base::http::access::AccessPolicy;
-use rollcall_core::auth::{AccessKey, LoginLink};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::{MetaCommand, MetaState};
+use rollcall_meta_core::auth::{AccessKey, LoginLink};
+use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::machine::Instant;
 
 use crate::admin_settings::AdminSettings;
 

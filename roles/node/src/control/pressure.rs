@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use rollcall_core::cluster::load::LoadSigns;
-use rollcall_core::machine::Instant;
-use rollcall_core::pressure::{NodePressure, PressureTracker};
+use rollcall_cluster::admission::connections::Admission;
+use rollcall_cluster::load::LoadSigns;
+use rollcall_cluster::pressure::{NodePressure, PressureTracker};
 use rollcall_io::cpu_quotas::CpuQuotaReader;
 use rollcall_io::http::HttpCapacity;
-use rollcall_io::net::Admission;
+use rollcall_protocol::machine::Instant;
 
 /// The sources of a node's [`NodePressure`]. It runs in the health check, and needs no timer.
 pub(crate) struct PressureWatch {

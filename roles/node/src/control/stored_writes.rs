@@ -5,9 +5,9 @@ use std::cell::{Cell, RefCell, RefMut};
 use rollcall_admin::audit::audit_change;
 use rollcall_admin::{overrides, settings};
 use rollcall_base::messages::StoreRequest;
-use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter};
-use rollcall_core::gateway::{Refusal, RefusalKind};
+use rollcall_meta_core::auth::AccessKey;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Control;
 use super::config_store_writes::audited_name;

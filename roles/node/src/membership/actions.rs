@@ -3,17 +3,17 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::cluster::link::LinkTopic;
-use rollcall_core::cluster::slots::SlotTable;
-use rollcall_core::meta::membership::{
-    Action, Event, FAILOVER_ROOM_PROTOCOL, HealthReport, HealthSummary,
-};
-use rollcall_core::meta::{MetaCommand, drained};
-use rollcall_core::model::names::NodeId;
+use rollcall_cluster::link::LinkTopic;
+use rollcall_cluster::slots::SlotTable;
 use rollcall_core::worker::{ClusterTopology, ToCore};
 use rollcall_io::executor::rt;
 use rollcall_io::links::refuses_connections;
 use rollcall_meta::database::encode;
+use rollcall_meta_core::membership::{
+    Action, Event, FAILOVER_ROOM_PROTOCOL, HealthReport, HealthSummary,
+};
+use rollcall_meta_core::{MetaCommand, drained};
+use rollcall_protocol::model::names::NodeId;
 
 use super::member::ClusterMember;
 use super::messages::{LeaseRenewal, RENEW, ROUND_REQUEST};

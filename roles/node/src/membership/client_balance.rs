@@ -7,13 +7,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_core::meta::balance::{ClientBalancer, SessionLoads, ShedRound};
-use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::meta::membership::Phase;
-use rollcall_core::model::names::{Incarnation, NodeId};
 use rollcall_core::worker::client_move::ClientMove;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
+use rollcall_meta_core::balance::{ClientBalancer, SessionLoads, ShedRound};
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_meta_core::membership::Phase;
+use rollcall_protocol::model::names::{Incarnation, NodeId};
 
 use super::member::ClusterMember;
 

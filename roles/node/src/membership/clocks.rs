@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rollcall_core::cluster::clock_skew::{ClockReading, ClockSkew, skews_from_reference};
-use rollcall_core::model::names::NodeId;
+use rollcall_cluster::clock_skew::{ClockReading, ClockSkew, skews_from_reference};
 use rollcall_core::worker::ToCore;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_meta::database::{decode, encode};
+use rollcall_protocol::model::names::NodeId;
 
 use super::member::ClusterMember;
 use super::messages::READ_CLOCK;

@@ -1,8 +1,8 @@
 //! Keeps gray versions out of the Raft log until the store uses records.
 
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::cluster::ClusterCommand;
-use rollcall_core::meta::config_store::ConfigRefusal;
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::cluster::ClusterCommand;
+use rollcall_meta_core::config_store::ConfigRefusal;
 
 use super::member::ClusterMember;
 

@@ -7,11 +7,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::ConfigVersion;
-use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_meta::store::{HistoryReader, VersionBytes};
+use rollcall_meta_core::config_store::ConfigVersion;
+use rollcall_protocol::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::member::ClusterMember;

@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
-use rollcall_core::cluster::link::Backoff;
-use rollcall_core::meta::membership::Event;
-use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::rt;
 use rollcall_io::host;
 use rollcall_io::links::{ExitWatch, LinkInfo, LinkObserver, PeerPort};
+use rollcall_meta_core::membership::Event;
+use rollcall_protocol::model::names::NodeId;
+use rollcall_protocol::support::backoff::Backoff;
 
 use super::member::ClusterMember;
 use super::service::MembershipService;

@@ -15,15 +15,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
-use rollcall_core::meta::consensus::{
-    ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
-};
-use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::links::{LinkRequestError, Links, SendError};
 use rollcall_meta::database::{decode, encode};
+use rollcall_meta_core::cluster::{ClusterCommand, CommandResult};
+use rollcall_meta_core::consensus::{
+    ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
+};
+use rollcall_protocol::model::names::NodeId;
 
 use super::change_signal::ChangeSignal;
 use super::messages::{FOLLOW, FollowRequest, FollowResponse, PROPOSE, ProposeResponse};

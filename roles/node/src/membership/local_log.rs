@@ -6,8 +6,8 @@
 use std::rc::Rc;
 
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::ConfigStore;
 use rollcall_io::executor::rt;
+use rollcall_meta_core::config_store::ConfigStore;
 
 use super::member::ClusterMember;
 

@@ -5,9 +5,9 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use rollcall_admin as admin;
-use rollcall_core::model::names::CoreId;
+use rollcall_cluster::admission::connections::Admission;
 use rollcall_core::worker::ToCore;
-use rollcall_io::net::Admission;
+use rollcall_protocol::model::names::CoreId;
 
 use crate::admin_settings::AdminSettings;
 use crate::core_client::CoreClient;

@@ -10,19 +10,19 @@ use std::time::Duration;
 
 use rollcall_admin::SlotFacts;
 use rollcall_base::process::systemd;
-use rollcall_core::cluster::clock_skew::ClockSkew;
-use rollcall_core::cluster::slots::TableVersion;
+use rollcall_cluster::clock_skew::ClockSkew;
+use rollcall_cluster::slots::TableVersion;
 use rollcall_core::limits;
-use rollcall_core::machine::{Instant, Machine};
-use rollcall_core::meta::cluster::{ClusterState, NodeRecord};
-use rollcall_core::meta::consensus::LogIndex;
-use rollcall_core::meta::membership::{Event, LocalStatus, Membership, Phase};
-use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::links::{LinkEndpoint, Links};
 use rollcall_io::signal::Signals;
 use rollcall_meta::raft::{RaftHandle, RaftOptions};
+use rollcall_meta_core::cluster::{ClusterState, NodeRecord};
+use rollcall_meta_core::consensus::LogIndex;
+use rollcall_meta_core::membership::{Event, LocalStatus, Membership, Phase};
+use rollcall_protocol::machine::{Instant, Machine};
+use rollcall_protocol::model::names::NodeId;
 
 use super::client_balance::ClientCounts;
 use super::local_node::LocalNode;

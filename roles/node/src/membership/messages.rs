@@ -1,11 +1,11 @@
 //! The messages between the control executors of nodes.
 
-use rollcall_core::cluster::link::{LinkTopic, compression};
+use rollcall_cluster::link::{LinkTopic, compression};
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::{ClusterCommand, CommandResult, EncodedState};
-use rollcall_core::meta::consensus::{LogIndex, NotCommitted};
-use rollcall_core::model::names::NodeId;
 use rollcall_meta::database::{decode, encode};
+use rollcall_meta_core::cluster::{ClusterCommand, CommandResult, EncodedState};
+use rollcall_meta_core::consensus::{LogIndex, NotCommitted};
+use rollcall_protocol::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 

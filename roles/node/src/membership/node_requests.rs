@@ -13,14 +13,14 @@ use rollcall_admin::api::peer_queries;
 use rollcall_admin::{AdminPeerQuery, LatePeers, PeerError, Pending};
 use rollcall_core::gateway::probes::NodePorts;
 use rollcall_core::limits;
-use rollcall_core::meta::consensus::{LogIndex, NotCommitted};
-use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_core::query::CoreCounts;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::interfaces;
 use rollcall_meta::database::{decode, encode};
 use rollcall_meta::store::VersionBytes;
+use rollcall_meta_core::consensus::{LogIndex, NotCommitted};
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::config_store_sync::VersionsRequest;

@@ -1,7 +1,7 @@
 //! The log lines of the membership machine.
 
-use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::meta::membership::Notice;
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_meta_core::membership::Notice;
 
 /// Logs a notice. `version` is that of the cluster state.
 pub(super) fn log(notice: &Notice, version: u64) {

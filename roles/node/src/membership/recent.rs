@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::ClusterCommand;
-use rollcall_core::meta::consensus::LogIndex;
 use rollcall_meta::database::{decode, encode};
+use rollcall_meta_core::cluster::ClusterCommand;
+use rollcall_meta_core::consensus::LogIndex;
 
 /// What a command counts for beyond its encoded size.
 const ENTRY_OVERHEAD_BYTES: usize = 48;
@@ -113,8 +113,8 @@ impl RecentCommands {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::cluster::slots::SlotCount;
-    use rollcall_core::meta::cluster::ClusterId;
+    use rollcall_cluster::slots::SlotCount;
+    use rollcall_meta_core::cluster::ClusterId;
 
     use super::*;
 

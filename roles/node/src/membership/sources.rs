@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_admin::{ProposalError, ProposalOutcome};
-use rollcall_core::cluster::slots::TableChange;
+use rollcall_cluster::slots::TableChange;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, CommandResult};
-use rollcall_core::meta::consensus::{ConsensusEvent, LogIndex, NotCommitted, ProposalId};
-use rollcall_core::meta::membership::{Event, Source};
-use rollcall_core::meta::{MetaCommand, MetaRefusal};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{RunningCore, rt};
 use rollcall_meta::raft::{LatencyTotals, RaftHandle, RaftStatus};
+use rollcall_meta_core::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, CommandResult};
+use rollcall_meta_core::consensus::{ConsensusEvent, LogIndex, NotCommitted, ProposalId};
+use rollcall_meta_core::membership::{Event, Source};
+use rollcall_meta_core::{MetaCommand, MetaRefusal};
+use rollcall_protocol::machine::Instant;
 
 use super::follower::MetaFollower;
 use super::member::ClusterMember;

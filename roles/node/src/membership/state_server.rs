@@ -7,15 +7,15 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use rollcall_core::cluster::link::LinkTopic;
+use rollcall_cluster::link::LinkTopic;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, EncodedState};
-use rollcall_core::meta::consensus::LogIndex;
-use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_meta::database::{decode, encode};
+use rollcall_meta_core::cluster::{ClusterCommand, ClusterState, EncodedState};
+use rollcall_meta_core::consensus::LogIndex;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 use super::change_signal::ChangeSignal;
 use super::messages::{

@@ -1,12 +1,12 @@
 //! The cluster status that the admin API and the metrics report.
 
 use rollcall_admin::{ClusterFacts, DiscoveryPreference, NodeEntry, RaftFacts, SlotFacts};
-use rollcall_core::cluster::slots::assigner::moving_slots;
-use rollcall_core::cluster::slots::{self, NodeState, Slot, SlotRow, SlotTable};
-use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::meta::drained;
-use rollcall_core::meta::membership::lacks_copies;
-use rollcall_core::model::names::{DataInfoId, NodeId};
+use rollcall_cluster::slots::assigner::moving_slots;
+use rollcall_cluster::slots::{self, NodeState, Slot, SlotRow, SlotTable};
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_meta_core::drained;
+use rollcall_meta_core::membership::lacks_copies;
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
 
 use super::member::ClusterMember;
 

@@ -4,14 +4,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::cluster::{
-    ClusterCommand, ClusterRefusal, CommandPiece, CommandPieces, CommandResult,
-};
-use rollcall_core::meta::consensus::{ConsensusEvent, NotCommitted, ProposalId};
-use rollcall_core::meta::membership::Source;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::cluster::{
+    ClusterCommand, ClusterRefusal, CommandPiece, CommandPieces, CommandResult,
+};
+use rollcall_meta_core::consensus::{ConsensusEvent, NotCommitted, ProposalId};
+use rollcall_meta_core::membership::Source;
 
 use super::member::ClusterMember;
 

@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use rollcall_core::meta::consensus::Leadership;
-use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_meta::raft::{RaftHandle, RaftOptions, RecoveryPoint};
+use rollcall_meta_core::consensus::Leadership;
+use rollcall_protocol::model::names::NodeId;
 
 use super::member::ClusterMember;
 

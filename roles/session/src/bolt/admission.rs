@@ -1,11 +1,11 @@
 //! Holds the Bolt requests that admission control does not start at once.
 
-use rollcall_core::admission::{OVERLOADED, RequestSource, RequestTraits, WorkClass};
-use rollcall_core::gateway::RefusalKind;
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::protocol::bolt::{self, Decoded, Frame, Kind};
-use rollcall_core::protocol::sofa::{self, register_response};
+use rollcall_cluster::admission::{OVERLOADED, RequestSource, RequestTraits, WorkClass};
 use rollcall_io::net::{Flow, Net};
+use rollcall_protocol::bolt::{self, Decoded, Frame, Kind};
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::refusal::RefusalKind;
+use rollcall_protocol::sofa::{self, register_response};
 
 use super::{Bolt, ClientHandler};
 use crate::gateway::HeldRequest;

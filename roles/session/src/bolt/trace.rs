@@ -8,11 +8,11 @@ use std::net::SocketAddr;
 
 use rollcall_core::engine::ClientEffect;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::protocol::bolt::{self, Decoded, Frame, Kind, Status};
-use rollcall_core::protocol::sofa::{PushResult, RegisterResponse, register_response, result};
 use rollcall_io::clock::Clock;
+use rollcall_protocol::bolt::{self, Decoded, Frame, Kind, Status};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::sofa::{PushResult, RegisterResponse, register_response, result};
 
 /// Traces the Bolt requests of one core.
 #[derive(Debug, Default)]

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use hyper::{Method, StatusCode};
 use rollcall_base::auth::node_guard::NodeGuard;
-use rollcall_core::auth::Permission;
-use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
-use rollcall_core::model::names::{DataInfoId, OwnerTag};
+use rollcall_core::gateway::{Caller, Grant, Protocol};
 use rollcall_io::http::RequestHead;
-
-use crate::permissions::SharedGuard;
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::model::names::{DataInfoId, OwnerTag};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Gateway;
 use super::http_error::HttpError;
+use crate::permissions::SharedGuard;
 
 impl Gateway {
     /// Whether the admin ports accept the host name of a request.

@@ -5,12 +5,12 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_channel::oneshot;
-use rollcall_core::admission::{AdmissionControl, RequestSource, RequestTraits, WorkClass};
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::protocol::nacos::failure::CallType;
-use rollcall_core::support::address_key::AddressKey;
+use rollcall_cluster::admission::{AdmissionControl, RequestSource, RequestTraits, WorkClass};
 use rollcall_io::clock::CoreClock;
 use rollcall_io::http::{HttpRequest, UnreadFor};
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::nacos::failure::CallType;
+use rollcall_protocol::support::address_key::AddressKey;
 
 use super::{Gateway, GrpcClient};
 

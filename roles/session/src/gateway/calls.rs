@@ -6,8 +6,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use rollcall_base::messages::PollMessage;
-use rollcall_core::model::names::CoreId;
 use rollcall_core::virtual_connections::{CallResult, Reply};
+use rollcall_protocol::model::names::CoreId;
 
 use super::grpc_client::GrpcCall;
 use super::{Gateway, Table};

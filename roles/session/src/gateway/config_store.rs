@@ -13,18 +13,19 @@ use std::sync::Arc;
 use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::messages::ClientConfigWrite;
 use rollcall_base::messages::control::WriteConfig;
-use rollcall_core::auth::Permission;
 use rollcall_core::gateway::config_store::{self, ChosenVersion, ConfigOutcome, ConfigSearch};
-use rollcall_core::gateway::{Caller, ConfigGrant, Refusal, RefusalKind};
+use rollcall_core::gateway::{Caller, ConfigGrant};
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{
-    ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigStore, GrayClient, KeptAttributes,
-};
-use rollcall_core::protocol::nacos::config_store::{ConfigName, ConfigPublish};
-use rollcall_core::protocol::nacos::request::ServicePage;
-use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::{
+    ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigStore, GrayClient, KeptAttributes,
+};
+use rollcall_protocol::nacos::config_store::{ConfigName, ConfigPublish};
+use rollcall_protocol::nacos::request::ServicePage;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::transfer_memory::{TransferKind, TransferReservation};
 
 use super::permit::RequestQueue;
 use super::{Gateway, off_core_if_large};

@@ -8,13 +8,13 @@ use std::rc::Rc;
 use futures_channel::oneshot;
 use rollcall_base::messages::control::{CatchUp, ControlQuery};
 use rollcall_base::messages::{ControlRequest, ControlResponse, ToControl};
-use rollcall_core::admission::WorkProgress;
-use rollcall_core::gateway::{Refusal, RefusalKind};
+use rollcall_cluster::admission::WorkProgress;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::CoreId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{WakeHandle, rt};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::CoreId;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::permit::{RequestPermit, RequestQueue};
 

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use rollcall_base::http::access::{bearer, is_operator_certificate};
 use rollcall_base::http::browser::may_be_from_page;
-use rollcall_core::auth::{AccessKeys, AdminRole, PasswordClaim};
-use rollcall_core::gateway::{Caller, Credential, Principal, Protocol, Refusal};
+use rollcall_core::gateway::{Caller, Credential, Principal, Protocol};
 use rollcall_core::limits;
-use rollcall_core::protocol::nacos::Form;
-use rollcall_core::protocol::nacos::credentials::PresentedCredentials;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::{Preparation, RequestHead};
 use rollcall_io::tls::PeerCertificate;
+use rollcall_meta_core::auth::{AccessKeys, AdminRole, PasswordClaim};
+use rollcall_protocol::nacos::Form;
+use rollcall_protocol::nacos::credentials::PresentedCredentials;
+use rollcall_protocol::refusal::Refusal;
 
-use super::Gateway;
-use super::GrpcClient;
+use super::{Gateway, GrpcClient};
 
 impl Gateway {
     /// Whether any key may have a chosen password.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rollcall_core::gateway::config_store::ListenerId;
 use rollcall_core::gateway::cut_offs::{ClientAccess, key_names};
 use rollcall_core::gateway::{Guard, Principal};
-use rollcall_core::model::names::{ConnectId, Name};
+use rollcall_protocol::model::names::{ConnectId, Name};
 
 use super::{Gateway, GrpcClient};
 

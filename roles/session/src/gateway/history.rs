@@ -1,8 +1,9 @@
 //! The history of one service for a client that may subscribe to it.
 
 use rollcall_base::messages::control::SearchHistory;
-use rollcall_core::gateway::{Grant, Refusal, RefusalKind};
-use rollcall_core::history::HistoryFilter;
+use rollcall_cluster::history::HistoryFilter;
+use rollcall_core::gateway::Grant;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Gateway;
 

@@ -1,8 +1,8 @@
 //! The error type of the HTTP handlers. Each API renders it in its own response format.
 
 use hyper::StatusCode;
-use rollcall_core::gateway::Refusal;
-use rollcall_core::protocol::nacos::request::NacosRequestError;
+use rollcall_protocol::nacos::request::NacosRequestError;
+use rollcall_protocol::refusal::Refusal;
 
 /// The status and the message of a failed request.
 pub(crate) struct HttpError(pub(crate) StatusCode, pub(crate) String);

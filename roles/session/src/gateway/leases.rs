@@ -1,8 +1,9 @@
 //! The leases of the HTTP front ends.
 
+use rollcall_core::gateway::Caller;
 use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
-use rollcall_core::gateway::{Caller, Refusal};
 use rollcall_core::virtual_connections::Reply;
+use rollcall_protocol::refusal::Refusal;
 
 use super::Gateway;
 

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_base::messages::ToControl;
-use rollcall_core::auth::{AccessKeys, LoginLink};
-use rollcall_core::gateway::{Credential, Guard, Principal, Refusal, RefusalKind};
+use rollcall_core::gateway::{Credential, Guard, Principal};
 use rollcall_core::limits;
-use rollcall_core::protocol::nacos::credentials::{OPEN_TOKEN, PresentedCredentials};
 use rollcall_io::clock::Clock;
+use rollcall_meta_core::auth::{AccessKeys, LoginLink};
+use rollcall_protocol::nacos::credentials::{OPEN_TOKEN, PresentedCredentials};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::credentials::login_credentials;
 use super::{Gateway, GrpcClient};

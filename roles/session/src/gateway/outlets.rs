@@ -5,15 +5,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_channel::oneshot;
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::model::traffic::ClientTraffic;
-use rollcall_core::protocol::nacos::push_order::PushKind;
-use rollcall_core::protocol::nacos::{response, service_info};
-use rollcall_core::support::tables::{Seed, SeededMap};
+use rollcall_cluster::admission::connections::{Admission, ConnectionlessPermit};
 use rollcall_core::virtual_connections::{GatewayHost, ListUpdate};
 use rollcall_io::datagrams::ConnectedUdpSocket;
 use rollcall_io::http::{HttpRequest, ViaProxy};
-use rollcall_io::net::{Admission, ConnectionlessPermit};
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::model::traffic::ClientTraffic;
+use rollcall_protocol::nacos::push_order::PushKind;
+use rollcall_protocol::nacos::{response, service_info};
+use rollcall_protocol::support::tables::{Seed, SeededMap};
 
 use super::calls::Call;
 use super::{Gateway, GrpcClient};

@@ -3,11 +3,12 @@
 
 use rollcall_base::messages::OverrideRequest;
 use rollcall_base::messages::control::{ChangeOverride, ListInstances};
-use rollcall_core::auth::Permission;
-use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
-use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_core::gateway::{Caller, Grant, Protocol};
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::overrides::{EffectiveInstance, OverrideChange};
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Gateway;
 

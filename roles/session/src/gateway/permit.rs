@@ -5,9 +5,10 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use futures_channel::oneshot;
-use rollcall_core::gateway::{FairQueue, Refusal, RefusalKind};
+use rollcall_core::gateway::FairQueue;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 /// Hands out a fixed number of permits, to the waiting client addresses in turn.
 pub(super) struct RequestQueue {

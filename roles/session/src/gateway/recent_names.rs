@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use rollcall_base::messages::GroupNames;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::DataInfoId;
 use rollcall_core::session::WriteEpoch;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
 
 /// The last result for each group.
 pub(super) struct RecentNames {

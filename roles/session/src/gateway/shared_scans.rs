@@ -5,8 +5,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 /// The waiting requests `W` of each query `K` that has a scanning task.
 pub(super) struct SharedScans<K, W>(RefCell<BTreeMap<K, Vec<W>>>);

@@ -9,11 +9,11 @@ use rollcall_base::messages::control::FindClusterPorts;
 use rollcall_core::gateway::probes::{ProbeNetworks, ProbePolicy, SkipReason};
 use rollcall_core::gateway::stored::{ListingEffect, Probe};
 use rollcall_core::limits;
-use rollcall_core::model::names::DataInfoId;
 use rollcall_core::worker::ProbeEvent;
 use rollcall_io::executor::rt;
 use rollcall_io::log_limit::LogLimiter;
 use rollcall_io::tcp_client;
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::Gateway;
 

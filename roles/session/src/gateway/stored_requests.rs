@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 use hyper::HeaderMap;
 use rollcall_base::messages::StoreRequest;
 use rollcall_base::messages::control::WriteStored;
-use rollcall_core::auth::Permission;
+use rollcall_core::gateway::Caller;
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
 use rollcall_core::virtual_connections::Reply;
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Gateway;
 

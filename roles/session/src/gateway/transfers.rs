@@ -1,11 +1,11 @@
 //! Memory and threads for requests and responses that are too large for a data core.
 
 use rollcall_base::config_store::transfer::no_memory;
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation};
 use rollcall_io::buffer_budget::reserve_transfer;
 use rollcall_io::executor::rt;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::transfer_memory::{TransferKind, TransferReservation};
 
 use super::Gateway;
 

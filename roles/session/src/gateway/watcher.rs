@@ -2,11 +2,12 @@
 
 use std::rc::Rc;
 
-use rollcall_core::gateway::{Grant, Refusal};
-use rollcall_core::model::names::{ConnectId, DataInfoId, RegisterId};
-use rollcall_core::model::traffic::ClientTraffic;
+use rollcall_core::gateway::Grant;
 use rollcall_core::virtual_connections::ClientKind;
-use rollcall_io::net::SocketEndedBy;
+use rollcall_protocol::model::closing::SocketEndedBy;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_protocol::model::traffic::ClientTraffic;
+use rollcall_protocol::refusal::Refusal;
 
 use super::{Call, Endpoints, Gateway, ListSink, Outlet};
 

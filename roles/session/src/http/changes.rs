@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use rollcall_core::protocol::json::{JsonList, JsonProvider};
+use rollcall_protocol::json::{JsonList, JsonProvider};
 use serde::Serialize;
 
 /// Longer lists are sent whole, because comparing them would block the core.

@@ -9,7 +9,7 @@ use flate2::write::GzEncoder;
 use hyper::HeaderMap;
 use hyper::header::ACCEPT_ENCODING;
 use rollcall_core::limits;
-use rollcall_core::protocol::http::Preferences;
+use rollcall_protocol::http::Preferences;
 
 use super::changes::LastResultCache;
 use super::query::header_lines;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use rollcall_base::http::reply;
 use rollcall_core::gateway::Caller;
 use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
-use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::model::names::DataInfoId;
 use serde_json::json;
 
 use super::{bad_request, not_found, success};

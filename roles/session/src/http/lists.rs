@@ -13,10 +13,10 @@ use hyper::{HeaderMap, StatusCode};
 use rollcall_base::http::reply;
 use rollcall_core::gateway::Grant;
 use rollcall_core::limits;
-use rollcall_core::protocol::http::{Preferences, entity_tags};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpRequest, HttpResponse, Sink};
+use rollcall_protocol::http::{Preferences, entity_tags};
 
 use super::changes::{self, LastResultCache};
 use super::compression::{CompressionCache, ContentEncoding};

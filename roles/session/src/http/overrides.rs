@@ -2,9 +2,9 @@
 
 use rollcall_base::http::instances::{instances_response, parse_override_change};
 use rollcall_core::gateway::Grant;
-use rollcall_core::meta::overrides::OverrideChange;
-use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::overrides::OverrideChange;
+use rollcall_protocol::instance_text::InstanceAddress;
 
 use super::{bad_request, not_found};
 use crate::gateway::{Gateway, HttpError};

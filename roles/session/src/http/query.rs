@@ -7,9 +7,9 @@ use hyper::header::HeaderName;
 use rollcall_base::config::redaction::redact_echo;
 use rollcall_base::http::scope;
 use rollcall_core::gateway::check_name;
-use rollcall_core::model::names::{DEFAULT_GROUP, DataInfoId};
-use rollcall_core::protocol::http::{ParameterError, Parameters, entity_tags};
-use rollcall_core::protocol::nacos::Form;
+use rollcall_protocol::http::{ParameterError, Parameters, entity_tags};
+use rollcall_protocol::model::names::{DEFAULT_GROUP, DataInfoId};
+use rollcall_protocol::nacos::Form;
 
 use crate::gateway::{Gateway, HttpError};
 

@@ -2,8 +2,8 @@
 
 use hyper::Method;
 use rollcall_core::gateway::check_name;
-use rollcall_core::protocol::http::parameters::decode_segment;
-use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_protocol::http::parameters::decode_segment;
+use rollcall_protocol::instance_text::InstanceAddress;
 
 use super::{bad_request, not_found};
 use crate::gateway::HttpError;

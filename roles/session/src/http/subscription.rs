@@ -7,9 +7,9 @@ use std::task::{Poll, Waker};
 
 use bytes::Bytes;
 use rollcall_core::gateway::Grant;
-use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::virtual_connections::ClientKind;
 use rollcall_io::http::Sink;
+use rollcall_protocol::model::traffic::ClientTraffic;
 
 use super::unavailable;
 use crate::gateway::{Endpoints, Gateway, HttpError, ListSink, ListUpdate, ListWatcher};

@@ -10,8 +10,8 @@ use hyper::header::{CACHE_CONTROL, HOST, HeaderValue};
 use hyper::http::uri::Authority;
 use rollcall_base::http::reply;
 use rollcall_base::messages::control::CheckReadiness;
-use rollcall_core::protocol::nacos::context_path;
 use rollcall_io::http::{HttpRequest, HttpResponse};
+use rollcall_protocol::nacos::context_path;
 
 use crate::gateway::Gateway;
 

@@ -5,18 +5,18 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rollcall_core::admission::{OVERLOADED, RequestSource, RequestTraits, WorkClass};
-use rollcall_core::gateway::{Protocol, RefusalKind, answers};
+use rollcall_cluster::admission::{OVERLOADED, RequestSource, RequestTraits, WorkClass};
+use rollcall_core::gateway::{Protocol, answers};
 use rollcall_core::limits;
-use rollcall_core::protocol::nacos::GrpcMessage;
-use rollcall_core::protocol::nacos::failure::{CallType, Failure};
-use rollcall_core::protocol::nacos::preview::CallPreview;
-use rollcall_core::protocol::nacos::request::NacosCall;
-
-use crate::gateway::{GrpcClient, HeldCall, HeldRequest};
+use rollcall_protocol::nacos::GrpcMessage;
+use rollcall_protocol::nacos::failure::{CallType, Failure};
+use rollcall_protocol::nacos::preview::CallPreview;
+use rollcall_protocol::nacos::request::NacosCall;
+use rollcall_protocol::refusal::RefusalKind;
 
 use super::Nacos;
 use super::setup::is_admitted;
+use crate::gateway::{GrpcClient, HeldCall, HeldRequest};
 
 /// The encoded refusals of calls without a request id, one for each form and type of call.
 #[derive(Default)]

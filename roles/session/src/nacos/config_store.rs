@@ -19,16 +19,15 @@ use std::rc::Rc;
 use rollcall_base::config_store::archive::ExportFormat;
 use rollcall_base::http::reply;
 use rollcall_base::messages::control::CheckReadiness;
-use rollcall_core::gateway::Refusal;
 use rollcall_core::gateway::config_store::unsupported;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
-
-use crate::gateway::Gateway;
+use rollcall_protocol::refusal::Refusal;
 
 use super::http::RoutedRequest;
 use super::route_table::{self, Route};
 use super::versions::ApiVersion;
+use crate::gateway::Gateway;
 use ConfigOperation as Op;
 use query_cache::QueryCache;
 

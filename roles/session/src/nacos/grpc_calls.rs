@@ -4,18 +4,18 @@ use std::rc::Rc;
 use std::task::{Context, Waker};
 
 use rollcall_base::config::redaction::redact;
-use rollcall_core::gateway::{Caller, Refusal, RefusalKind, answers};
-use rollcall_core::protocol::nacos::Instance;
-use rollcall_core::protocol::nacos::credentials::PresentedCredentials;
-use rollcall_core::protocol::nacos::failure::CallType;
-use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest as Call, RequestedService};
-use rollcall_core::protocol::nacos::response::NacosResponse;
+use rollcall_core::gateway::{Caller, answers};
 use rollcall_io::executor::rt;
-
-use crate::gateway::{GrpcClient, GrpcStream, ResponseKind};
+use rollcall_protocol::nacos::Instance;
+use rollcall_protocol::nacos::credentials::PresentedCredentials;
+use rollcall_protocol::nacos::failure::CallType;
+use rollcall_protocol::nacos::request::{NacosCall, NacosRequest as Call, RequestedService};
+use rollcall_protocol::nacos::response::NacosResponse;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Nacos;
 use super::setup::await_admission;
+use crate::gateway::{GrpcClient, GrpcStream, ResponseKind};
 
 /// The most characters of a request that are logged for a traced client.
 const TRACED_CHARS: usize = 1_000;

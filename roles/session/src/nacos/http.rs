@@ -1,15 +1,15 @@
 //! The requests that the areas of the Nacos HTTP API handle.
 
 use hyper::HeaderMap;
-use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind};
-use rollcall_core::protocol::nacos::{Form, NacosService};
+use rollcall_core::gateway::{Caller, Grant};
 use rollcall_io::http::{HttpRequest, HttpResponse};
-
-use crate::gateway::{Gateway, HttpError};
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::nacos::{Form, NacosService};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::versions::{NacosHttpCall, NacosHttpResult};
+use crate::gateway::{Gateway, HttpError};
 
 /// The caller and the parameters of an authenticated request.
 pub(super) struct FormRequest<'a> {

@@ -13,27 +13,26 @@ use std::rc::Rc;
 
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use rollcall_base::http::{powershell, reply};
-use rollcall_core::auth::Permission;
-use rollcall_core::gateway::{Caller, Grant, Refusal};
-use rollcall_core::meta::{MetaState, nacos_switches};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::http::parameters::decode_segment;
-use rollcall_core::protocol::nacos::tools::switches::NacosSwitch;
-use rollcall_core::protocol::nacos::{InstanceFilter, NacosService, service_info};
+use rollcall_core::gateway::{Caller, Grant};
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::{MetaState, nacos_switches};
+use rollcall_protocol::http::parameters::decode_segment;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::tools::switches::NacosSwitch;
+use rollcall_protocol::nacos::{InstanceFilter, NacosService, service_info};
+use rollcall_protocol::refusal::Refusal;
 use serde_json::json;
-
-use crate::gateway::{Endpoints, Gateway};
 
 use super::http::{RoutedRequest, malformed};
 use super::route_table::Route;
 use super::versions::{self, ApiVersion, NacosHttpResult};
-use polls::Pollers;
-
+use crate::gateway::{Endpoints, Gateway};
 use NamingOperation::{
     Deregister, Get, Heartbeat, List, LogIn, Register, RemoveMetadata, SetHealth, SetMetadata,
     Statuses, Update,
 };
+use polls::Pollers;
 
 /// What a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

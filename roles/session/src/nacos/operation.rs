@@ -3,16 +3,15 @@
 //! This is decided before the request's parameters are decoded or its credentials are checked.
 
 use hyper::header::USER_AGENT;
-use rollcall_core::admission::WorkClass;
+use rollcall_cluster::admission::WorkClass;
 use rollcall_core::limits;
 use rollcall_io::http::{HttpRequest, RequestHead};
-
-use crate::gateway::HttpWork;
 
 use super::config_store::{self, ConfigOperation};
 use super::naming::{self, NamingOperation};
 use super::route_table::find;
 use super::tools::{self, ToolOperation};
+use crate::gateway::HttpWork;
 
 /// An operation in one of the areas of the API.
 #[derive(Clone, Copy)]
@@ -106,7 +105,7 @@ fn has_parameter(request: &HttpRequest, parameter: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::admission::WorkClass::{Read, Registration, StoredWrite};
+    use rollcall_cluster::admission::WorkClass::{Read, Registration, StoredWrite};
 
     use super::*;
     use crate::gateway::HttpWork::{Deregistration, Refusable, Unrefusable};

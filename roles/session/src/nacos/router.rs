@@ -1,18 +1,17 @@
 //! Routes a request of the Nacos HTTP API to its area, and renders a refusal.
 
 use hyper::StatusCode;
-use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind};
-use rollcall_core::protocol::nacos::{Form, unsupported};
+use rollcall_core::gateway::{Caller, Protocol};
 use rollcall_io::http::{HttpRequest, HttpResponse};
-
-use crate::gateway::HttpError;
+use rollcall_protocol::nacos::{Form, unsupported};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::http::RoutedRequest;
-use super::naming::NamingOperation;
+use super::naming::{self, NamingOperation};
 use super::operation::{AreaOperation, NacosOperation};
-use super::route_table;
 use super::versions::NacosHttpCall;
-use super::{Nacos, config_store, naming, tools};
+use super::{Nacos, config_store, route_table, tools};
+use crate::gateway::HttpError;
 
 const UNSUPPORTED: &str = "unsupported request: Rollcall does not serve this path of the Nacos API, or it is outside [nacos] context_path";
 const NO_AI_REGISTRY: &str =

@@ -1,17 +1,17 @@
 //! Admits gRPC connections. A client names its application in a setup request on its stream, and
 //! no call is served before that request has passed the application's limit.
 
-use rollcall_core::admission::RequestSource;
-use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
+use rollcall_cluster::admission::RequestSource;
+use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
-use rollcall_core::protocol::nacos::response;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_io::net::{CloseReason, SocketEndedBy};
-
-use crate::gateway::GrpcClient;
+use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
+use rollcall_protocol::nacos::response;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Nacos;
+use crate::gateway::GrpcClient;
 
 impl Nacos {
     /// Counts a connection toward the limit of its application, or resets it. A connection counts

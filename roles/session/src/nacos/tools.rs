@@ -17,17 +17,17 @@ use std::sync::Arc;
 use hyper::StatusCode;
 use hyper::header::AUTHORIZATION;
 use rollcall_base::messages::catalog::{CatalogBody, CatalogQuery, MemberSelection, ToolError};
-use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
-use rollcall_core::protocol::nacos::tools::services::checkers;
-use rollcall_core::protocol::nacos::tools::{ToolApi, switches};
+use rollcall_core::gateway::Protocol;
 use rollcall_core::worker::ClusterTopology;
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::nacos::tools::services::checkers;
+use rollcall_protocol::nacos::tools::{ToolApi, switches};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde_json::json;
-
-use crate::gateway::Gateway;
 
 use super::http::{RoutedRequest, malformed};
 use super::versions::NacosHttpResult;
+use crate::gateway::Gateway;
 use responses::Wrapper;
 
 pub(super) use routes::{ROUTES, ToolOperation};

@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use rollcall_base::messages::MeshMessage;
-use rollcall_core::admission::AdmissionDecision;
+use rollcall_cluster::admission::AdmissionDecision;
 use rollcall_core::engine::ClientEffect;
 use rollcall_core::gateway::BoltPrincipals;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{ConnectId, DEFAULT_ZONE};
-use rollcall_core::protocol::bolt::{self, Decoded};
-use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest};
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ClientResponse;
 use rollcall_core::worker::{ClientBacklog, ClientIo};
 use rollcall_io::mesh::MeshAddress;
+use rollcall_protocol::bolt::{self, Decoded};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{ConnectId, DEFAULT_ZONE};
+use rollcall_protocol::nacos::request::{NacosCall, NacosRequest};
 
 use super::{CoreIo, Frontends};
 use crate::gateway::HeldRequest;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use rollcall_core::model::names::CoreId;
-use rollcall_core::support::budget::MemoryCharge;
 use rollcall_core::worker::{ClusterTopology, CoreSample};
 use rollcall_io::executor::WakeHandle;
 use rollcall_io::links::{LinkEndpoint, PeerMessenger};
 use rollcall_io::net::TransportKind;
+use rollcall_protocol::model::names::CoreId;
+use rollcall_protocol::support::budget::MemoryCharge;
 
 /// A core's links to other nodes.
 pub struct CoreLinks {

@@ -2,20 +2,20 @@
 
 use rollcall_base::log::change_trace::ChangeTracer;
 use rollcall_base::messages::{MeshMessage, ToControl};
-use rollcall_core::data::{self, journal::DiskFailure};
+use rollcall_cluster::arrival::PeerArrival;
 use rollcall_core::engine::Engine;
 use rollcall_core::gateway::leases::LeaseMessage;
-use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{CoreId, NodeId};
-use rollcall_core::older_peers;
-use rollcall_core::session;
 use rollcall_core::worker::{
-    ChannelInput, CoreReport, CoreSample, NodeIo, PeerArrival, ProbeEvent, SiblingMessage,
+    ChannelInput, CoreReport, CoreSample, NodeIo, ProbeEvent, SiblingMessage,
 };
+use rollcall_core::{data, older_peers, session};
 use rollcall_io::clock::{Clock, CoreClock};
 use rollcall_io::file::DiskErrorKind;
 use rollcall_io::links::PeerMessenger;
 use rollcall_io::mesh::MeshAddress;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::disk::DiskFailure;
+use rollcall_protocol::model::names::{CoreId, NodeId};
 
 use super::CoreIo;
 use crate::bolt::cancel::CancelPolicy;

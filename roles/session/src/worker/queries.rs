@@ -1,13 +1,13 @@
 //! Answers admin queries on a data core, from its engine and its front ends.
 
+use rollcall_cluster::stats::Stats;
 use rollcall_core::gateway::Protocol;
 use rollcall_core::gateway::cut_offs::{ClientAccess, KeyPlan, key_names};
-use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_core::query::{ConnectionRow, PageCursor, Query, QueryResult, ResultPage};
 use rollcall_core::session::queries::TransportInfo;
-use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
 use rollcall_io::mesh::MeshAddress;
+use rollcall_protocol::model::names::{ConnectId, CoreId};
 
 use super::CoreIo;
 

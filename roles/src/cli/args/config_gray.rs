@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
-use rollcall_admin::config_store::gray::address_list;
+use rollcall_meta_core::config_store::address_list;
 
 use super::config_store::md5;
 use super::{AdminArgs, EntryArgs};

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use rollcall_base::http::time::parse_time;
-use rollcall_core::history::AddressFilter;
+use rollcall_cluster::history::AddressFilter;
 use rollcall_core::limits;
 
 use super::{ScopeArgs, SessionArgs};

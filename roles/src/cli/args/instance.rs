@@ -1,7 +1,7 @@
 //! The subcommands and arguments of `rollcall instance`.
 
 use clap::{Args, Subcommand};
-use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_protocol::instance_text::InstanceAddress;
 
 use super::{ScopeArgs, ServiceName, SessionArgs};
 

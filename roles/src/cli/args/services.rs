@@ -1,8 +1,8 @@
 //! The arguments that select services.
 
 use clap::Args;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::tools;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::tools;
 
 /// The arguments that identify a service.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]

@@ -7,8 +7,10 @@ use rollcall_base::admin_api::backup::{
     RestorePreview, RetainedCredential, SettingAction, SettingChange, SettingKind,
 };
 use rollcall_base::admin_api::import_report::ImportAction;
-use rollcall_core::auth::ANONYMOUS;
+use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::output::{Output, warn};
 use rollcall_core::limits;
+use rollcall_meta_core::auth::ANONYMOUS;
 use serde_json::{Value, json};
 
 use super::file::Sections;
@@ -16,8 +18,6 @@ use super::{batches_by_size, hides_hashes, is_key, query, selection};
 use crate::cli::args::OnConflict;
 use crate::cli::client::CommandClient;
 use crate::cli::config_store::upload;
-use crate::cli::output::{Output, warn};
-use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
 const PREVIEW: &str = "/api/operators/preview";
@@ -150,7 +150,7 @@ fn summary(settings: usize, entries: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::auth::AccessKey;
+    use rollcall_meta_core::auth::AccessKey;
 
     use super::*;
 

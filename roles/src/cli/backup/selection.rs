@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rollcall_admin::config_store::record::{self, ConfigRecord};
 use rollcall_base::text::near_matches::{self, Likeness};
-use rollcall_core::meta::config_store::ConfigKey;
+use rollcall_meta_core::config_store::ConfigKey;
 
 use crate::cli::args::RestoreArgs;
 

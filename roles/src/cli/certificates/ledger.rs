@@ -13,8 +13,8 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use rollcall_core::encoding::saved_text::BYTE_ORDER_MARK;
 use rollcall_io::tls::{IssuedCertificate, RevokedName};
+use rollcall_protocol::encoding::saved_text::BYTE_ORDER_MARK;
 
 use super::CertificateError;
 use crate::cli::output_file::{Readers, replace};

@@ -3,7 +3,9 @@
 use rollcall_admin::config_store::export::{ExportOmissions, warnings};
 use rollcall_admin::config_store::record::{self, ConfigRecord};
 use rollcall_base::admin_api::config_store::EntryExport;
+use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::config_store::archive::{self, ExportFormat};
+use rollcall_base::output::{Output, warn};
 
 use super::warn_if_stale;
 use crate::cli::admin_commands::escaped;
@@ -11,9 +13,7 @@ use crate::cli::args::ConfigExportArgs;
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::no_match::ScopedName;
-use crate::cli::output::{Output, warn};
 use crate::cli::output_file::{self, Readers};
-use crate::cli::status::StatusError;
 
 pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Output, Error> {
     let [namespace, group] =

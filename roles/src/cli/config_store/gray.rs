@@ -6,9 +6,11 @@ use rollcall_admin::config_store::gray::REPOLL_WAIT;
 use rollcall_admin::config_store::record::{self, ConfigRecord};
 use rollcall_admin::console::figures;
 use rollcall_base::admin_api::config_store::{GrayList, GrayStatus};
+use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::output::{Output, warn};
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{BETA, ConfigKey, GrayRule};
 use rollcall_io::clock::Clock;
+use rollcall_meta_core::config_store::{BETA, ConfigKey, GrayRule};
 
 use super::listeners::warn_of_unanswered;
 use super::{history, request, set, take_content};
@@ -16,8 +18,6 @@ use crate::cli::admin_commands::escaped;
 use crate::cli::args::{GrayArgs, GrayCommand, GrayStartArgs, SetArgs};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
-use crate::cli::output::{Output, warn};
-use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
 const STATUS: &str = "/api/config/gray";

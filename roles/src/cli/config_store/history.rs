@@ -8,9 +8,11 @@ use rollcall_admin::config_store::{NO_SUCH_ENTRY, record};
 use rollcall_base::admin_api::config_store::{
     EntryDescription, EntryRollback, VersionContents, VersionPage, VersionRow,
 };
+use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::http::time::utc;
+use rollcall_base::output::{Output, warn};
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::ConfigKey;
+use rollcall_meta_core::config_store::ConfigKey;
 use serde_json::{Value, json};
 
 use super::{read_file, request, take_content, version_name, warn_if_stale};
@@ -19,8 +21,6 @@ use crate::cli::args::{DiffArgs, RollbackArgs, VersionsArgs};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::no_match::ScopedName;
-use crate::cli::output::{Output, warn};
-use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
 /// The number of lines that a diff matches at once. Each takes about 100 bytes.

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 
 use rollcall_admin::config_store::record::{self, ConfigRecord};
 use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
+use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::config_store::aliases;
 use rollcall_base::config_store::archive::Export;
 use rollcall_base::config_store::bundle::{BundleReader, ImportTarget, group_counts};
-use rollcall_core::meta::config_store::ConfigEntry;
-use rollcall_core::meta::namespaces::is_alias;
+use rollcall_base::output::{Output, warn};
+use rollcall_meta_core::config_store::ConfigEntry;
+use rollcall_meta_core::namespaces::is_alias;
 
 use super::upload::{self, NamespaceOutcome};
 use crate::cli::args::{ImportArgs, OnConflict};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
-use crate::cli::output::{Output, warn};
-use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
 pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, Error> {

@@ -1,14 +1,14 @@
 //! `rollcall config listeners`.
 
 use rollcall_base::admin_api::config_store::ClusterListeners;
-use rollcall_core::meta::config_store::ConfigKey;
-use rollcall_core::model::listeners::ListenerState;
-use rollcall_core::model::names::Name;
+use rollcall_base::output::{Output, warn};
+use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_protocol::model::listeners::ListenerState;
+use rollcall_protocol::model::names::Name;
 
 use super::request;
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
-use crate::cli::output::{Output, warn};
 use crate::cli::table::table;
 
 pub(super) fn list(client: &CommandClient, key: &ConfigKey, json: bool) -> Result<Output, Error> {

@@ -3,14 +3,14 @@
 use rollcall_admin::config_store::content::request_json;
 use rollcall_admin::config_store::record::ConfigRecord;
 use rollcall_base::admin_api::import_report::ImportReport;
+use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::output::warn;
 use rollcall_core::limits;
-use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
+use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 use serde_json::json;
 
 use crate::cli::args::OnConflict;
 use crate::cli::client::CommandClient;
-use crate::cli::output::warn;
-use crate::cli::status::StatusError;
 
 /// The size of the entries in one request, unless a single entry is larger.
 const BATCH_BYTES_MAX: usize = 1 << 20;

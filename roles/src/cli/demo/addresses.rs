@@ -3,9 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
 use rollcall_base::config::{Config, ListenOrOff};
+use rollcall_base::output::report;
 use rollcall_io::listener;
-
-use crate::cli::output::report;
 
 /// How many networks `127.0.N.0` are tried.
 const NETWORKS_MAX: u8 = 16;

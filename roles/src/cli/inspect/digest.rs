@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use rollcall_base::admin_api::services::{InstanceState, Registration, RegistrationKind};
+use rollcall_base::admin_client::Error as StatusError;
 use serde::Deserialize;
 
 use crate::cli::client::CommandClient;
-use crate::cli::status::StatusError;
 
 /// The only keys of a digest. A node omits empty lists, so it is the keys that distinguish a digest from any other JSON object.
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use rollcall_base::admin_api::history::{Acknowledged, SubscriberList};
 use rollcall_base::admin_api::services::{Registration, RegistrationKind};
+use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::output::{Output, warn};
 use rollcall_core::limits;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_protocol::model::names::DataInfoId;
 use serde::Serialize;
 use serde_json::json;
 
 use super::{arguments_of, or_dash};
 use crate::cli::client::CommandClient;
-use crate::cli::output::{Output, warn};
-use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
 /// The result of `rollcall show` or `who`.

@@ -5,9 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use rollcall_core::data::journal::record::JournalEntry;
 use rollcall_core::data::journal::segment::{BLOCK_BYTES, SegmentHeader, SegmentWriter};
-use rollcall_core::model::lifetime::Registered;
-use rollcall_core::model::names::{DataInfoId, Name, RegisterId};
-use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::names::{DataInfoId, Name, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
 use tempfile::TempDir;
 
 use super::*;

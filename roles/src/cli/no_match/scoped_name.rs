@@ -1,8 +1,8 @@
 //! The name of a service or a config entry, as messages and hints write it.
 
 use rollcall_base::text::near_matches::{Likeness, hint};
-use rollcall_core::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId};
-use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
+use rollcall_protocol::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId};
+use rollcall_protocol::nacos::PUBLIC_NAMESPACE;
 
 /// A name with its namespace and group. In a search, an empty part matches everything.
 #[derive(Debug)]

@@ -1,22 +1,21 @@
 //! `rollcall publish`: keeps a provider registered, and reports when it is not.
 
-use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
-use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
+use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::output::{report, warn};
 use rollcall_io::process_group::SignalForwarder;
 use rollcall_io::signal;
+use rollcall_protocol::nacos::PUBLIC_NAMESPACE;
 
 use super::{Nodes, RETRY_DELAY, path};
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::ServiceName;
 use crate::cli::client::CommandClient;
-use crate::cli::output::{report, warn};
-use crate::cli::status::StatusError;
 
 /// The lease of a provider, in seconds.
 const TTL_S: u64 = 10;

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::thread;
 
+use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::output::{Output, report, warn};
 use serde::Deserialize;
 
 use super::{Nodes, RETRY_DELAY, path};
@@ -11,8 +13,6 @@ use crate::cli::args::ServiceName;
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::no_match::ScopedName;
-use crate::cli::output::{Output, report, warn};
-use crate::cli::status::StatusError;
 
 /// The long-poll wait in seconds, which is shorter than the request timeout.
 const WAIT_S: u64 = 4;

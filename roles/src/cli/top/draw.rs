@@ -1,17 +1,16 @@
 //! Draws a view on a terminal of any size. Rows that do not fit are cut at the bottom, and long
 //! names at the start.
 
-use ratatui::Frame;
-use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Style, Stylize};
 use ratatui::text::{Line, Span, Text};
 use ratatui::widgets::{Cell, Paragraph, Row, Table, Wrap};
+use ratatui::{Frame, Terminal};
+use rollcall_base::output::Output;
 use rollcall_base::text::printable::printable;
 
 use super::view::{SortOrder, TopView};
-use crate::cli::output::Output;
 
 /// From this height on, blank lines separate the sections.
 const ROOMY_LINES: u16 = 34;

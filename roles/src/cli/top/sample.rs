@@ -3,14 +3,14 @@
 
 use rollcall_base::admin_api::cluster::NodeLoad;
 use rollcall_base::admin_api::services::BusiestServices;
+use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::output::Output;
 use serde_json::json;
 
-use crate::cli::admin_commands::escaped;
-use crate::cli::output::Output;
-use crate::cli::status::{self, ClusterStatus, StatusError};
-
 use super::view::TopOptions;
+use crate::cli::admin_commands::escaped;
 use crate::cli::client::CommandClient;
+use crate::cli::status::{self, ClusterStatus};
 
 /// The data of one refresh.
 #[derive(Debug)]

@@ -4,14 +4,14 @@
 use rollcall_admin::console::{STAGES, figures};
 use rollcall_base::admin_api::cluster::{NodeLoad, NodeStatus};
 use rollcall_base::admin_api::services::BusyService;
+use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::http::params::data_info_id;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_cluster::stats::Stats;
 use rollcall_core::query::contains_ignoring_case;
-use rollcall_core::stats::Stats;
-
-use crate::cli::status::{ClusterStatus, StatusError};
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::sample::TopSample;
+use crate::cli::status::ClusterStatus;
 
 /// The options that the user sets with keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

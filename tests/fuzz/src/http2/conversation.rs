@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::protocol::grpc::hpack::HpackField;
+use rollcall_protocol::grpc::hpack::HpackField;
 
 use super::super::choices::Choices;
 use super::super::hpack::{Encoder, Field};

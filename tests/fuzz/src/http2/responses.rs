@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::protocol::grpc::hpack::HpackDecoder;
+use rollcall_protocol::grpc::hpack::HpackDecoder;
 
 use super::super::hpack::{self, Field};
 use super::{

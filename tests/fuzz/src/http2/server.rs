@@ -4,12 +4,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rollcall_core::machine::Instant;
-use rollcall_core::protocol::bolt::Measured;
-use rollcall_core::protocol::grpc::{
+use rollcall_protocol::bolt::Measured;
+use rollcall_protocol::grpc::{
     self, CallError, GrpcConnection, GrpcEvent, GrpcMemory, GrpcOutput, Http2Error, Http2ErrorCode,
 };
-use rollcall_core::protocol::nacos::GrpcMessage;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::nacos::GrpcMessage;
 
 /// A [`GrpcEvent`] that owns its data.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,10 +4,10 @@
 //! Such a *deposed* owner serves until it learns of its removal. Its last lists and confirmations are exempt from the
 //! checks. All lists of the next owner are checked.
 
-use rollcall_core::cluster::slots::{Epoch, Slot, SlotRow};
+use rollcall_cluster::slots::{Epoch, Slot, SlotRow};
 use rollcall_core::data::datum::Datum;
-use rollcall_core::model::names::{DataInfoId, NodeId};
-use rollcall_core::model::version::DatumVersion;
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::exemption_tally::Exemption;
 use crate::world::nodes::{SimWorld, node_index};

@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::{Epoch, Slot, SlotRow};
+use rollcall_cluster::slots::{Epoch, Slot, SlotRow};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{DataInfoId, NodeId};
-use rollcall_core::model::version::DatumVersion;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::deposed::LostLists;
 use super::exemption_tally::Exemption;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
-use rollcall_core::cluster::slots::Epoch;
-use rollcall_core::model::version::DatumVersion;
+use rollcall_cluster::slots::Epoch;
+use rollcall_protocol::model::version::DatumVersion;
 
 /// The registration id of a publisher.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

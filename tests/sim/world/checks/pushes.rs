@@ -6,11 +6,11 @@
 
 use std::rc::Rc;
 
-use rollcall_core::cluster::slots::Epoch;
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::protocol::bolt::{self, Decoded};
-use rollcall_core::protocol::sofa::ReceivedData;
+use rollcall_cluster::slots::Epoch;
 use rollcall_core::session::{self, Session};
+use rollcall_protocol::bolt::{self, Decoded};
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::sofa::ReceivedData;
 
 use super::exemption_tally::Exemption;
 use super::invariants::{PublisherId, PushedList, VersionedList};

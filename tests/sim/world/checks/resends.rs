@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::cluster::exchange::{ToData, Token};
-use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
-use rollcall_core::cluster::replication::ToReplica;
-use rollcall_core::cluster::slots::{Epoch, Slot};
+use rollcall_cluster::arrival::PeerArrival;
+use rollcall_cluster::exchange::{ToData, Token};
+use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::replication::ToReplica;
+use rollcall_cluster::slots::{Epoch, Slot};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::worker::{ChannelInput, PeerArrival, SiblingMessage, ToCore};
+use rollcall_core::worker::{ChannelInput, SiblingMessage, ToCore};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::version::DatumVersion;
 
 use crate::world::links::LinkId;
 use crate::world::nodes::SimWorld;

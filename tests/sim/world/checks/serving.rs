@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::model::names::RegisterId;
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::RegisterId;
 
 use super::exemption_tally::Exemption;
 use super::invariants::{PublisherId, VersionedList};

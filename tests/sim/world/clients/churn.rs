@@ -17,11 +17,11 @@ pub(crate) mod workload;
 
 use std::collections::BTreeMap;
 
-use rollcall_core::cluster::slots::SlotCount;
+use rollcall_cluster::slots::SlotCount;
 use rollcall_core::data::datum::Datum;
 use rollcall_core::data::journal::Durability;
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::support::tables::Seed;
 
 use crate::world::nodes::SimWorld;
 use crate::world::scenario::Scenario;

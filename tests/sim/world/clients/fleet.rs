@@ -24,12 +24,12 @@ mod skewed_move;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId};
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::nacos::NacosService;
-use rollcall_core::protocol::nacos::sdk::{Sdk as ReportedSdk, SdkVersion};
 use rollcall_core::virtual_connections::CallResult;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::NacosService;
+use rollcall_protocol::nacos::sdk::{Sdk as ReportedSdk, SdkVersion};
 
 use crate::random::Random;
 use crate::world::cores::ClientInput;

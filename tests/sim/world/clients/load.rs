@@ -7,12 +7,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{ConnectId, DataInfoId, RegisterId};
-use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ReplyTo;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_protocol::sofa::Boxes;
 
 use crate::random::Random;
 use crate::world::clients::{ClusterConnection, declared};

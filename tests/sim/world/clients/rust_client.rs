@@ -6,15 +6,15 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::client::{ClientIdentity, ClientMachine, RegistrationKey, ServerEvent};
+use rollcall_client_core::{ClientIdentity, ClientMachine, RegistrationKey, ServerEvent};
 use rollcall_core::limits;
-use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{DataInfoId, Interner, RegisterId};
-use rollcall_core::protocol::bolt::{self, Decoded, Kind};
-use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::{ClientResponse, ReplyTo};
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::bolt::{self, Decoded, Kind};
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{DataInfoId, Interner, RegisterId};
+use rollcall_protocol::sofa::Boxes;
+use rollcall_protocol::support::tables::Seed;
 
 use crate::world::checks::invariants::PublisherId;
 use crate::world::clients::ClusterPublisher;

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::support::tables::Seed;
 
 use super::omissions::OmittedRule;
 use crate::world::checks::invariants::PublisherId;

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::support::tables::Seed;
 
 use crate::world::network::Traffic;
 use crate::world::nodes::SimWorld;

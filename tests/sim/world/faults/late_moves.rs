@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::support::tables::Seed;
 
 use crate::world::clients::ClusterSubscriber;
 use crate::world::nodes::{SERVICES, SimWorld};

@@ -4,8 +4,8 @@
 //! and does not hear the owner. Then both copies of the slot are lost. The first node sends the
 //! registration to the new owner, and only the removal in the second node's resync keeps it out.
 
-use rollcall_core::model::names::RegisterId;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::model::names::RegisterId;
+use rollcall_protocol::support::tables::Seed;
 
 use super::omissions::OmittedRule;
 use crate::world::TICK;

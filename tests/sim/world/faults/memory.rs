@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::machine::Instant;
 use rollcall_core::session::response::ClientResponse;
-use rollcall_core::support::budget::{BudgetShare, MemoryBudget, MemoryCharge};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::support::budget::{BudgetShare, MemoryBudget, MemoryCharge};
 
 use crate::world::clients::ClusterConnection;
 use crate::world::nodes::SimWorld;

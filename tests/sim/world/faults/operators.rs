@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::{NodeState, TableChange};
-use rollcall_core::meta::cluster::ClusterCommand;
-use rollcall_core::meta::{MetaCommand, Switch, drained};
+use rollcall_cluster::slots::{NodeState, TableChange};
+use rollcall_meta_core::cluster::ClusterCommand;
+use rollcall_meta_core::{MetaCommand, Switch, drained};
 
 use crate::world::nodes::SimWorld;
 

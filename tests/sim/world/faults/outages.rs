@@ -4,9 +4,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::meta::membership::{Event, LocalStatus, Problem};
+use rollcall_meta_core::cluster::ClusterId;
+use rollcall_meta_core::membership::{Event, LocalStatus, Problem};
+use rollcall_protocol::machine::Instant;
 
 use super::omissions::OmittedRule;
 use super::second_faults::SecondFaultState;

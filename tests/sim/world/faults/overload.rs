@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::SlotCount;
-use rollcall_core::support::tables::Seed;
+use rollcall_cluster::slots::SlotCount;
+use rollcall_protocol::support::tables::Seed;
 
 use super::omissions::OmittedRule;
 use crate::world::clients::load::LoadTally;

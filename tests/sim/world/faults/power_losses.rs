@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use rollcall_core::model::names::RegisterId;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::model::names::RegisterId;
+use rollcall_protocol::support::tables::Seed;
 
 use super::omissions::OmittedRule;
 use crate::world::TICK;

@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use rollcall_core::cluster::exchange::{ToData, ToSession};
-use rollcall_core::cluster::peer_message::PeerPayload;
-use rollcall_core::cluster::replication::ToReplica;
-use rollcall_core::cluster::resync::VisibleList;
+use rollcall_cluster::exchange::{ToData, ToSession};
+use rollcall_cluster::peer_message::PeerPayload;
+use rollcall_cluster::replication::ToReplica;
+use rollcall_cluster::resync::VisibleList;
 use rollcall_core::data::datum::Datum;
-use rollcall_core::model::names::{DataInfoId, NodeId};
-use rollcall_core::model::publisher::Publisher;
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::tables::Seed;
 
 use super::omissions::OmittedRule;
 use crate::world::TICK;

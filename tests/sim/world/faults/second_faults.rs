@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::{Slot, SlotTable};
+use rollcall_cluster::slots::{Slot, SlotTable};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::NodeId;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 use crate::model_log::ModelConsensus;
 use crate::random::Random;

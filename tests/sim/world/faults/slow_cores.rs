@@ -6,11 +6,11 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use rollcall_core::admission::AdmissionControl;
-use rollcall_core::cluster::peer_message::PeerPayload;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::CoreId;
+use rollcall_cluster::admission::AdmissionControl;
+use rollcall_cluster::peer_message::PeerPayload;
 use rollcall_core::worker::{ChannelInput, CoreSample, SiblingMessage, TurnKind, WorkerMachine};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::CoreId;
 
 use super::restarts::publishers_in;
 use crate::world::cores::ClientInput;

@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rollcall_core::cluster::exchange::ToSession;
-use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
-use rollcall_core::cluster::slots::Epoch;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{DataInfoId, Incarnation};
-use rollcall_core::model::version::DatumVersion;
+use rollcall_cluster::exchange::ToSession;
+use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::slots::Epoch;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, Incarnation};
+use rollcall_protocol::model::version::DatumVersion;
 
 use crate::world::links::LinkId;
 use crate::world::nodes::SimWorld;

@@ -1,8 +1,8 @@
 //! Zones, and the loss of one with all its disks. No confirmed change and no pushed list may be lost
 //! with it.
 
-use rollcall_core::cluster::slots::plan::{self, Refill};
-use rollcall_core::cluster::slots::{NodeState, SlotRow};
+use rollcall_cluster::slots::plan::{self, Refill};
+use rollcall_cluster::slots::{NodeState, SlotRow};
 
 use crate::world::nodes::{SimWorld, node_index};
 

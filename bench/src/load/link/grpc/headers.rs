@@ -1,6 +1,6 @@
 //! The HTTP/2 header blocks of a gRPC client. All calls have the same fields, so they are encoded once.
 
-use rollcall_core::protocol::grpc::hpack::{HpackDecoder, HpackField, TABLE_BYTES_MAX};
+use rollcall_protocol::grpc::hpack::{HpackDecoder, HpackField, TABLE_BYTES_MAX};
 
 use crate::load::link::Failure;
 use crate::peers::http2::{END_HEADERS, END_STREAM, Frame, HEADERS, PADDED, frame};

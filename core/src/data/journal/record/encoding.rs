@@ -10,14 +10,14 @@ mod encoder;
 use std::fmt;
 
 use bincode::Options;
+use rollcall_protocol::encoding::delta::{ByteDelta, DeltaBase};
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::version::DatumVersion;
 use serde::de::{DeserializeSeed, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use super::{PublisherOrigin, PublisherRecord, Record, RecordError, RegisterIdRef, ServiceParts};
-use crate::encoding::delta::{ByteDelta, DeltaBase};
 use crate::limits::JOURNAL_RECORD_BYTES_MAX;
-use crate::model::boxes::Boxes;
-use crate::model::version::DatumVersion;
 pub use encoder::BatchEncoder;
 
 /// A [`Record`] as stored, with `None` for fields that equal the previous record's. `BatchEncoder`

@@ -2,10 +2,10 @@
 
 use std::net::{Ipv6Addr, SocketAddr};
 
-use crate::model::boxes::Boxes;
-use crate::model::lifetime::Registered;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
 
 /// SplitMix64, which gives the same sequence for a seed on every platform.
 pub(crate) struct Random(pub(crate) u64);
@@ -13,7 +13,7 @@ pub(crate) struct Random(pub(crate) u64);
 impl Random {
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        crate::model::names::mix(self.0)
+        rollcall_protocol::model::names::mix(self.0)
     }
 
     /// A number below `limit`, or 0 if `limit` is 0.

@@ -6,12 +6,13 @@ use std::ops::Range;
 
 mod limits;
 
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::version::DatumVersion;
+
 use super::*;
 use crate::data::journal::record::samples::{self, Random};
 use crate::data::journal::record::{JournalEntry, Record};
-use crate::model::lifetime::Registered;
-use crate::model::publisher::Publisher;
-use crate::model::version::DatumVersion;
 
 const MUTATIONS: usize = 10_000;
 const MUTATIONS_PER_SEGMENT: usize = 250;

@@ -3,10 +3,11 @@
 //! It tells them from unknown services in a few bits each. A false positive makes an unknown service
 //! look like an empty one.
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, mix};
+use rollcall_protocol::support::budget::RemovalAllowance;
+
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{DataInfoId, mix};
-use crate::support::budget::RemovalAllowance;
 
 const HASHES: u64 = 3;
 

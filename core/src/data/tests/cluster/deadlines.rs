@@ -1,11 +1,12 @@
 //! When the publishers without a session leave. Moving a slot extends no deadline, and drops none whose client has returned.
 
+use rollcall_cluster::history::{Cause, CauseHint, HintKind};
+use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::model::publisher::Precedence;
+
 use super::moves::hand_over;
 use super::*;
-use crate::history::{Cause, CauseHint, HintKind};
-use crate::model::lifetime::Lifetime;
-use crate::model::names::ConnectId;
-use crate::model::publisher::Precedence;
 
 const SECOND: Duration = Duration::from_secs(1);
 const STEP: Duration = Duration::from_millis(100);

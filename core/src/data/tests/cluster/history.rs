@@ -1,10 +1,11 @@
 //! Replicas record the changes that they apply, so the history outlives the owner.
 
-use super::*;
-use crate::history::{
+use rollcall_cluster::history::{
     BlockPool, Cause, CauseHint, Change, HintKind, HistoryPage, Recorder, entries_in,
 };
-use crate::support::budget::MemoryBudget;
+use rollcall_protocol::support::budget::MemoryBudget;
+
+use super::*;
 
 fn with_history() -> TestDataNodes {
     let mut nodes = TestDataNodes::new();

@@ -1,11 +1,12 @@
 //! Well-formed peer messages with values that no correct node sends.
 
-use super::*;
-use crate::cluster::replication::{
+use rollcall_cluster::replication::{
     Position, ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ToReplica,
 };
-use crate::cluster::resync::VisibleList;
-use crate::model::names::DataInfoId;
+use rollcall_cluster::resync::VisibleList;
+use rollcall_protocol::model::names::DataInfoId;
+
+use super::*;
 
 /// A service in a different slot from the service `s`.
 fn in_other_slot(nodes: &TestDataNodes) -> DataInfoId {

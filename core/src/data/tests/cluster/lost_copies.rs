@@ -3,10 +3,11 @@
 //! `A` has died with the client's last connection. `C` has a half-open connection of that client,
 //! and `B` has a subscriber.
 
+use rollcall_cluster::exchange::Denial;
+use rollcall_cluster::resync::departure_of;
+use rollcall_protocol::model::publisher::Precedence;
+
 use super::*;
-use crate::cluster::exchange::Denial;
-use crate::cluster::resync::departure_of;
-use crate::model::publisher::Precedence;
 
 /// Above the versions that the shards issue in these tests.
 const NEWEST: u64 = 1 << 60;

@@ -1,9 +1,10 @@
 //! Changes of ownership that keep the versions of lists and the data of replicas.
 
+use rollcall_cluster::replication::ToReplica;
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::model::publisher::Precedence;
+
 use super::*;
-use crate::cluster::replication::ToReplica;
-use crate::model::names::ConnectId;
-use crate::model::publisher::Precedence;
 
 /// `A` owns a list with one publisher of `C`. `B` is the first replica, and `C` follows.
 fn three_copies() -> TestDataNodes {

@@ -1,7 +1,8 @@
 //! What an owner sends again after a reconnect or an overflow, and that no timer sends anything.
 
+use rollcall_cluster::replication::ToReplica;
+
 use super::*;
-use crate::cluster::replication::ToReplica;
 
 const FROM_B: NodeCore = NodeCore { node: B, core: CoreId(0) };
 

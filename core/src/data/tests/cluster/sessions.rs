@@ -1,11 +1,12 @@
 //! Tests of how owners handle resyncs, digests and lost sessions.
 
+use rollcall_protocol::model::lifetime::{Lifetime, Registered};
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::model::publisher::Precedence;
+use rollcall_protocol::model::tombstones::Tombstones;
+use rollcall_protocol::support::budget::RemovalAllowance;
+
 use super::*;
-use crate::model::lifetime::{Lifetime, Registered};
-use crate::model::names::ConnectId;
-use crate::model::publisher::Precedence;
-use crate::model::tombstones::Tombstones;
-use crate::support::budget::RemovalAllowance;
 
 /// The range of all slots.
 const EVERY: [Slot; 2] = [Slot(0), Slot(1)];

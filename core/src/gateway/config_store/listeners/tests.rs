@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use rollcall_meta_core::config_store::{
+    BETA, ConfigCommand, ConfigCondition, GrayChange, GrayRule, HistoryCursor,
+};
+use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::nacos::config_store::{ConfigName, ListenedConfig};
+
 use super::*;
 use crate::gateway::config_store::key_of;
 use crate::gateway::config_store::tests::{name, put, reader};
 use crate::gateway::tests::{caller, guard};
-use crate::meta::config_store::{
-    BETA, ConfigCommand, ConfigCondition, GrayChange, GrayRule, HistoryCursor,
-};
-use crate::meta::{MetaCommand, MetaState};
-use crate::protocol::nacos::config_store::{ConfigName, ListenedConfig};
 
 const CLIENT: ListenerId = ListenerId::Poll(0);
 

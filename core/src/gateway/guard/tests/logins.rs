@@ -1,7 +1,8 @@
 //! Logins from before their key, and keys that are created again or restored.
 
+use rollcall_meta_core::auth::{LateLogins, LoginLink, PasswordHash, password_id};
+
 use super::*;
-use crate::auth::{LateLogins, LoginLink, PasswordHash, password_id};
 use crate::limits;
 
 fn hash(salt: &str, password: &str) -> PasswordHash {
@@ -59,7 +60,8 @@ fn a_late_login_is_linked_only_to_the_key_with_its_password() {
     assert_eq!(logins.temporary_id(&claim, [8; 8]), id);
     let token = open.keys().issue_provisional_token("a", id, NOW_MS).expect("a root secret");
     let links = |logins: &mut LateLogins, key: &AccessKey, intervals: u32| {
-        let now = crate::machine::Instant::default() + limits::LOGIN_LINK_INTERVAL * intervals;
+        let now = rollcall_protocol::machine::Instant::default()
+            + limits::LOGIN_LINK_INTERVAL * intervals;
         logins.missing_links(&root(), |_| Some(key.clone()), now, NOW_MS)
     };
     let mut key = created("p");

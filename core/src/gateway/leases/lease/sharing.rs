@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{Incarnation, NodeId};
+
+use super::{Freshness, Lease, Publication};
 use crate::gateway::homes::HomeCandidate;
 use crate::gateway::leases::key::LeaseKey;
 use crate::gateway::leases::message::{LeaseOffer, OUTDATED_PENALTY_MS, OfferOutcome};
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{Incarnation, NodeId};
-
-use super::{Freshness, Lease, Publication};
 
 /// A state of a lease that another node is known to have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

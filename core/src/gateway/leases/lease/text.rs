@@ -12,14 +12,14 @@
 
 use std::sync::Arc;
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::nacos::Instance;
+
+use super::{Extension, Lease, SharedState};
 use crate::gateway::homes::HomeCandidate;
 use crate::gateway::leases::message::{LeaseOffer, OUTDATED_PENALTY_MS};
 use crate::gateway::leases::request::LeaseTerms;
 use crate::limits;
-use crate::machine::Instant;
-use crate::protocol::nacos::Instance;
-
-use super::{Extension, Lease, SharedState};
 
 /// Whether the client may have changed the text of a lease on the other side of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::machine::Instant;
+
+use super::{Effects, LeaseTable, OutgoingOffer};
 use crate::gateway::leases::key::LeaseKey;
 use crate::gateway::leases::lease::{Lease, Publication, SharedState};
 use crate::gateway::leases::message::{CallId, LeaseContent, LeaseOffer, OfferOutcome};
-use crate::history::Cause;
 use crate::limits;
-use crate::machine::Instant;
-
-use super::{Effects, LeaseTable, OutgoingOffer};
 
 impl LeaseTable {
     pub(in crate::gateway::leases) fn next_offer_at(&self) -> Option<Instant> {

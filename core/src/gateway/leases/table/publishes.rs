@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use crate::gateway::RefusalKind;
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::refusal::RefusalKind;
+
+use super::{Effects, LeaseTable, OutgoingOffer};
 use crate::gateway::leases::event::{LeaseEffect, PublishError};
 use crate::gateway::leases::key::LeaseKey;
 use crate::gateway::leases::lease::{Lease, Publication};
 use crate::gateway::leases::message::CallId;
 use crate::gateway::leases::request::LeaseReply;
-use crate::history::Cause;
-use crate::machine::Instant;
-
-use super::{Effects, LeaseTable, OutgoingOffer};
 
 #[derive(Debug)]
 pub(super) struct PendingPublish {

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+
+use super::{Effects, LeaseTable};
 use crate::gateway::leases::calls::too_many_requests;
 use crate::gateway::leases::event::LeaseEffect;
 use crate::gateway::leases::key::LeaseKey;
 use crate::gateway::leases::lease::{Freshness, Lease};
 use crate::gateway::leases::message::{CallId, LeaseContent, LeaseWrite};
 use crate::gateway::leases::request::{LeaseAction, LeaseReply, LeaseTerms};
-use crate::gateway::{Refusal, RefusalKind};
-use crate::history::Cause;
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::NodeId;
-
-use super::{Effects, LeaseTable};
 
 impl LeaseTable {
     /// Carries out a request, and responds at once or when its registration is confirmed.

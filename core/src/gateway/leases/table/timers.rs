@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::machine::Instant;
+
+use super::{Effects, LeaseTable};
 use crate::expiry::Obstacles;
 use crate::gateway::leases::key::LeaseKey;
 use crate::gateway::leases::lease::{Lease, Renewals, Step};
-use crate::history::Cause;
 use crate::limits::ClientTimes;
-use crate::machine::Instant;
-
-use super::{Effects, LeaseTable};
 
 /// What may have kept renewals from this core.
 #[derive(Debug, Default)]

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use crate::gateway::homes::HomeCandidate;
-use crate::history::Cause;
-use crate::model::names::{CoreId, Incarnation, NodeCore};
-use crate::older_peers;
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::model::names::{CoreId, Incarnation, NodeCore};
 
 use super::*;
+use crate::gateway::homes::HomeCandidate;
+use crate::older_peers;
 
 pub(super) const CORES: u16 = 2;
 const CHECKED_PUBLISHES_MAX: usize = 100;

@@ -1,8 +1,9 @@
 //! Tests of forwarding, handovers and copies among three nodes.
 
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::model::names::NodeCore;
+
 use super::*;
-use crate::history::Cause;
-use crate::model::names::NodeCore;
 use crate::older_peers::TYPED_PROTOCOL;
 
 /// Each case on links with the oldest and the current form of the messages.

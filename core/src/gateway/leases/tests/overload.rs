@@ -1,8 +1,9 @@
 //! Tests of slow homes, and of renewals that a node is too busy to read.
 
+use rollcall_cluster::link::PeerSilence;
+use rollcall_cluster::load::LoadSigns;
+
 use super::*;
-use crate::cluster::link::PeerSilence;
-use crate::cluster::load::LoadSigns;
 
 impl TestCluster {
     fn probe(&mut self, http_lag: Duration) {

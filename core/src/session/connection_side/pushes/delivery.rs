@@ -3,15 +3,15 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::machine::{Instant, Now};
+
+use super::{PushScheduler, SubscriberGroup, SubscriberState};
 use crate::limits;
-use crate::machine::{Instant, Now};
 use crate::query::Acknowledgement;
 use crate::session::connection_side::connections::ConnectionTable;
 use crate::session::connection_side::in_flight::{InFlightPush, PushTarget, UnacknowledgedIds};
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex};
-use crate::stats::Stats;
-
-use super::{PushScheduler, SubscriberGroup, SubscriberState};
 
 impl PushScheduler {
     /// Handles the client's response to a push.

@@ -3,17 +3,16 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-
-use crate::limits;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::version::DatumVersion;
-use crate::protocol::bolt::{FrameError, Head, Protocol, Shared};
-use crate::protocol::sofa::{received_config_data, received_data};
-use crate::query::topic::{Projection, TopicKey};
-use crate::session::connection_side::index::{ConnectionIndex, TableIndex};
+use rollcall_protocol::bolt::{FrameError, Head, Protocol, Shared};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::sofa::{received_config_data, received_data};
+use rollcall_protocol::support::shared_body::SharedBody;
 
 use super::PushScheduler;
-use super::SharedBody;
+use crate::limits;
+use crate::query::topic::{Projection, TopicKey};
+use crate::session::connection_side::index::{ConnectionIndex, TableIndex};
 
 /// What must be sent after the per-connection bytes of a push.
 #[derive(Debug)]

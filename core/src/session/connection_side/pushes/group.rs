@@ -1,16 +1,15 @@
 //! A subscriber group: the subscribers of one connection that receive the same bytes.
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{Name, RegisterId, Scope};
 use smallvec::SmallVec;
-
-use crate::machine::Instant;
-use crate::model::names::{Name, RegisterId, Scope};
-use crate::query::Acknowledgement;
-use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, PushIndex, TopicIndex};
-use crate::session::connection_side::intrusive_list::{IntrusiveList, ListEntry, ListLinks};
 
 use super::membership::GroupKey;
 use super::subscriber::SubscriberState;
 use super::topic::PushTopic;
+use crate::query::Acknowledgement;
+use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, PushIndex, TopicIndex};
+use crate::session::connection_side::intrusive_list::{IntrusiveList, ListEntry, ListLinks};
 
 /// The subscribers of one connection that one push can serve: same service, scope and zone.
 #[derive(Debug)]

@@ -5,10 +5,10 @@
 
 use ahash::RandomState;
 use hashbrown::HashTable;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::support::tables::Seed;
 
-use crate::model::names::DataInfoId;
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex};
-use crate::support::tables::Seed;
 
 /// The number of shards, which grow separately. Rehashing twenty million entries at once would
 /// stall the core for a third of a second.

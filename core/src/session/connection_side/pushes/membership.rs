@@ -1,17 +1,17 @@
 //! Group membership. A registration is in one group of its connection and service, and moves when
 //! it registers with another scope or zone.
 
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{DataInfoId, Name, RegisterId, Scope};
-use crate::query::topic::{Projection, TopicKey};
-use crate::session::connection_side::connections::ConnectionTable;
-use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex, TopicIndex};
-use crate::session::request::RegistrationInfo;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, Name, RegisterId, Scope};
 
 use super::group::SubscriberGroup;
 use super::subscriber::SubscriberState;
 use super::{PushAction, PushScheduler};
+use crate::limits;
+use crate::query::topic::{Projection, TopicKey};
+use crate::session::connection_side::connections::ConnectionTable;
+use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex, TopicIndex};
+use crate::session::request::RegistrationInfo;
 
 /// Identifies a subscriber group.
 #[derive(Clone, Debug)]

@@ -8,14 +8,14 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::machine::Instant;
+
+use super::PushScheduler;
 use crate::limits;
-use crate::machine::Instant;
 use crate::session::connection_side::connections::ConnectionTable;
 use crate::session::connection_side::in_flight::{PushTarget, UnacknowledgedIds};
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex};
-use crate::stats::Stats;
-
-use super::PushScheduler;
 
 /// The maximum number of scans of a connection's unacknowledged pushes per timeout period.
 const SCANS_PER_TIMEOUT: u32 = 64;
@@ -191,17 +191,17 @@ mod tests {
     use std::net::SocketAddr;
 
     use bytes::Bytes;
+    use rollcall_protocol::machine::Now;
+    use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId, Scope};
+    use rollcall_protocol::model::version::DatumVersion;
+    use rollcall_protocol::support::budget::ConsumerShare;
+    use rollcall_protocol::support::tables::Seed;
 
     use super::*;
-    use crate::machine::Now;
-    use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId, Scope};
-    use crate::model::version::DatumVersion;
     use crate::query::topic::Projection;
     use crate::session::connection_side::pushes::{
         GroupKey, PushAction, SubscriberState, TopicKey,
     };
-    use crate::support::budget::ConsumerShare;
-    use crate::support::tables::Seed;
 
     const PUSHES: usize = 100_000;
     const CONNECT_ID: ConnectId = ConnectId { core: CoreId(0), slot: 0, generation: 1 };

@@ -2,9 +2,10 @@
 
 use std::num::NonZeroU64;
 
-use crate::model::memory;
-use crate::model::names::{Name, RegisterId};
-use crate::model::version::DatumVersion;
+use rollcall_protocol::model::memory;
+use rollcall_protocol::model::names::{Name, RegisterId};
+use rollcall_protocol::model::version::DatumVersion;
+
 use crate::query::Acknowledgement;
 
 /// A subscriber or configurator.

@@ -3,14 +3,14 @@
 
 use std::rc::Rc;
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::shared_body::SharedBody;
+
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::version::DatumVersion;
 use crate::query::topic::TopicKey;
 use crate::session::connection_side::index::{GroupIndex, TopicIndex};
 use crate::session::connection_side::intrusive_list::{IntrusiveList, ListEntry, ListLinks};
-
-use super::SharedBody;
 
 #[derive(Debug)]
 pub(super) struct PushTopic {

@@ -7,16 +7,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::cluster::exchange::DatumChange;
-use crate::cluster::resync::{self, VisibleList};
-use crate::cluster::slots::SlotTable;
-use crate::machine::Instant;
-use crate::model::names::{DataInfoId, Incarnation, RegisterId};
-use crate::model::publisher::{Precedence, Publisher, Publishers};
-use crate::model::tombstones::Tombstones;
+use rollcall_cluster::exchange::DatumChange;
+use rollcall_cluster::resync::{self, VisibleList};
+use rollcall_cluster::slots::SlotTable;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, Incarnation, RegisterId};
+use rollcall_protocol::model::publisher::{Precedence, Publisher, Publishers};
+use rollcall_protocol::model::tombstones::Tombstones;
+use rollcall_protocol::support::budget::{MemoryBudget, RemovalAllowance};
+use rollcall_protocol::support::tables::Seed;
+
 use crate::session::service_side::registrations::SessionRegistrations;
-use crate::support::budget::{MemoryBudget, RemovalAllowance};
-use crate::support::tables::Seed;
 
 /// The departures of the last few minutes. They are stored apart from this session's own removals,
 /// which a burst of departures must not evict.

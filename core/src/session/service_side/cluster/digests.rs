@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::digest::{ClaimDigest, SlotDigests};
-use crate::cluster::slots::{Slot, SlotTable};
-use crate::model::names::{CoreId, NodeId};
+use rollcall_cluster::digest::{ClaimDigest, SlotDigests};
+use rollcall_cluster::slots::{Slot, SlotTable};
+use rollcall_protocol::model::names::{CoreId, NodeId};
+
 use crate::session::context::SessionContext;
 use crate::session::service_side::registrations::SessionRegistrations;
 

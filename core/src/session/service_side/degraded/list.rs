@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::exchange::Removal;
+use rollcall_cluster::exchange::Removal;
+use rollcall_protocol::list_size::{ListMeter, ListScale};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher, Publishers};
+use rollcall_protocol::model::version::DatumVersion;
+
 use crate::limits;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::{Holder, Precedence, Publisher, Publishers};
-use crate::model::version::DatumVersion;
-use crate::protocol::list_size::{ListMeter, ListScale};
 use crate::session::identity::SessionIdentity;
 
 /// Where a last known list comes from.

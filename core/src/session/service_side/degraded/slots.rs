@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::cluster::slots::{Slot, SlotRow, SlotTable};
-use crate::model::names::{DataInfoId, Incarnation, NodeId};
-use crate::model::publisher::Holder;
-use crate::model::version::DegradedIssuer;
+use rollcall_cluster::slots::{Slot, SlotRow, SlotTable};
+use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeId};
+use rollcall_protocol::model::publisher::Holder;
+use rollcall_protocol::model::version::DegradedIssuer;
+
 use crate::session::identity::SessionIdentity;
 
 /// The degraded slots of this core, and what decides them.

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::limits;
-use crate::model::memory;
-use crate::model::names::DataInfoId;
-use crate::model::version::DatumVersion;
-use crate::query::topic::Projection;
-use crate::support::tables::SeededMap;
+use rollcall_protocol::model::memory;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::tables::SeededMap;
 
 use super::watched::{CachedBody, WatchedService};
+use crate::limits;
+use crate::query::topic::Projection;
 
 /// The size and the eviction order of the cached bodies.
 #[derive(Debug)]

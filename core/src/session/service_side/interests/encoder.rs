@@ -4,26 +4,25 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use crate::cluster::resync::VisibleList;
-use crate::meta::overrides::ServiceOverrides;
-use crate::meta::{MetaState, time_scale};
-use crate::model::names::DataInfoId;
-use crate::model::publisher::{Publisher, Zone};
-use crate::model::version::DatumVersion;
-use crate::protocol::instance_text::{Health, available};
-use crate::protocol::json;
-use crate::protocol::list_size::{Encoding, ListScale};
-use crate::protocol::nacos::Visibility;
-use crate::protocol::nacos::service_info::{HostEntry, HostList};
-use crate::protocol::sofa::received_data;
-use crate::query::topic::Projection;
-use crate::session::options::SessionOptions;
-use crate::session::service_side::overrides::HomeOverrides;
-use crate::stats::Stats;
+use rollcall_cluster::resync::VisibleList;
+use rollcall_cluster::stats::Stats;
+use rollcall_meta_core::overrides::ServiceOverrides;
+use rollcall_meta_core::{MetaState, time_scale};
+use rollcall_protocol::instance_text::{Health, available};
+use rollcall_protocol::json;
+use rollcall_protocol::list_size::{Encoding, ListScale};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::{Publisher, Zone};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::Visibility;
+use rollcall_protocol::nacos::service_info::{HostEntry, HostList};
+use rollcall_protocol::sofa::received_data;
 
 use super::entries::{Entry, Form, ListEntries, Slice, Unfinished};
 use super::view::DatumView;
+use crate::query::topic::Projection;
+use crate::session::options::SessionOptions;
+use crate::session::service_side::overrides::HomeOverrides;
 
 /// Everything besides the publishers that decides the content of lists.
 #[derive(Clone, Copy)]

@@ -6,12 +6,13 @@
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 
+use rollcall_meta_core::overrides::{Override, ServiceOverrides};
+use rollcall_protocol::instance_text::{Health, InstanceAddress};
+use rollcall_protocol::model::names::RegisterId;
+use rollcall_protocol::model::publisher::{Publisher, Publishers};
+use rollcall_protocol::nacos::service_info::HostEntry;
+
 use crate::limits;
-use crate::meta::overrides::{Override, ServiceOverrides};
-use crate::model::names::RegisterId;
-use crate::model::publisher::{Publisher, Publishers};
-use crate::protocol::instance_text::{Health, InstanceAddress};
-use crate::protocol::nacos::service_info::HostEntry;
 
 /// The turn's share of the work is done. The encoding continues in the next turn.
 #[derive(Debug)]

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::memory;
-use crate::model::names::DataInfoId;
-use crate::session::options::SessionOptions;
-use crate::support::budget::MemoryBudget;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::memory;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::support::budget::MemoryBudget;
 
 use super::watched::WatchedService;
+use crate::limits;
+use crate::session::options::SessionOptions;
 
 /// When the interest in a service is cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,10 +6,11 @@
 //! A new subscriber needs the latest version too, because it may come from a node that has pushed that one. If a
 //! version was just encoded in between, new subscribers wait a moment and share the next encoding.
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::CoreId;
+use rollcall_protocol::model::version::DatumVersion;
+
 use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::CoreId;
-use crate::model::version::DatumVersion;
 use crate::session::core_message::ReadKind;
 
 /// What was released of a long list, and the reads that need more.

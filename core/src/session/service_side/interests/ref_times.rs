@@ -6,16 +6,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::exchange::ToData;
-use crate::limits;
-use crate::machine::Instant;
-use crate::meta::{MetaState, time_scale};
-use crate::model::names::DataInfoId;
-use crate::model::version::DatumVersion;
-use crate::protocol::nacos::ref_time::{self, TimeScale};
-use crate::query::topic::Projection;
+use rollcall_cluster::exchange::ToData;
+use rollcall_meta_core::{MetaState, time_scale};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::ref_time::{self, TimeScale};
 
 use super::InterestAction;
+use crate::limits;
+use crate::query::topic::Projection;
 
 /// The Nacos lists of one service.
 #[derive(Clone, Copy, Debug)]
@@ -118,8 +118,9 @@ impl RefTimes {
 
 #[cfg(test)]
 mod tests {
+    use rollcall_protocol::nacos::InstanceFilter;
+
     use super::*;
-    use crate::protocol::nacos::InstanceFilter;
 
     const SENT_MS: u64 = 1_800_000_000_000;
 

@@ -3,17 +3,16 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{CoreId, DataInfoId};
-use crate::model::version::DatumVersion;
-use crate::query::topic::Projection;
-use crate::session::core_message::{ListRead, ReadKind};
-use crate::stats::Stats;
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{CoreId, DataInfoId};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::sender::{BodySender, Outcome};
 use super::{InterestAction, Interests, ListRules, WaitingRead};
+use crate::limits;
+use crate::query::topic::Projection;
+use crate::session::core_message::{ListRead, ReadKind};
 
 impl Interests {
     /// Schedules a body for a core that dropped it.
@@ -213,12 +212,13 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
+    use rollcall_meta_core::MetaState;
+    use rollcall_protocol::model::publisher::Publisher;
+    use rollcall_protocol::support::tables::Seed;
+
     use super::*;
-    use crate::meta::MetaState;
-    use crate::model::publisher::Publisher;
     use crate::session::SessionOptions;
     use crate::session::core_message::ToSocket;
-    use crate::support::tables::Seed;
 
     #[test]
     fn a_read_is_not_paced_if_its_list_becomes_long_while_it_waits() {

@@ -3,15 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{CoreId, DataInfoId};
-use crate::model::version::DatumVersion;
-use crate::protocol::sofa::packed;
-use crate::query::topic::Projection;
-use crate::session::core_message::{BarrierResult, BodyVersions, ToSocket};
-use crate::stats::Stats;
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{CoreId, DataInfoId};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::sofa::packed;
 
 use super::InterestAction;
 use super::body_cache::BodyCache;
@@ -21,6 +17,9 @@ use super::pace::Pace;
 use super::ref_times::{RefTimes, is_nacos};
 use super::view::DatumView;
 use super::watched::{CachedBody, ListRenewal, WatchedService, merge_delay};
+use crate::limits;
+use crate::query::topic::Projection;
+use crate::session::core_message::{BarrierResult, BodyVersions, ToSocket};
 
 /// The topics that each core has missed while its channel was full.
 pub(super) type MissedTopics = BTreeMap<CoreId, BTreeSet<(DataInfoId, Projection)>>;

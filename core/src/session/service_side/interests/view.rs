@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::cluster::exchange::DatumChange;
+use rollcall_cluster::exchange::DatumChange;
+use rollcall_protocol::instance_text::has_unavailable;
+use rollcall_protocol::model::names::Name;
+use rollcall_protocol::model::publisher::{Publisher, Publishers};
+use rollcall_protocol::model::version::DatumVersion;
+
 use crate::limits;
-use crate::model::names::Name;
-use crate::model::publisher::{Publisher, Publishers};
-use crate::model::version::DatumVersion;
-use crate::protocol::instance_text::has_unavailable;
 use crate::query::topic::Projection;
 
 /// The session's replica of a datum.
@@ -136,8 +137,9 @@ impl DatumView {
 
 #[cfg(test)]
 mod tests {
+    use rollcall_protocol::model::names::RegisterId;
+
     use super::*;
-    use crate::model::names::RegisterId;
 
     const INITIAL: DatumVersion = DatumVersion::new(7);
     const CHANGED: DatumVersion = DatumVersion::new(8);

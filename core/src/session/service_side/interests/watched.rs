@@ -4,19 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::limits;
-use crate::machine::Instant;
-use crate::meta::MetaState;
-use crate::model::names::CoreId;
-use crate::model::version::DatumVersion;
-use crate::query::topic::Projection;
+use rollcall_meta_core::MetaState;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::CoreId;
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::entries::ListEntries;
 use super::idle::Expiry;
 use super::pace::Pace;
 use super::ref_times::{Hold, RefTimes, is_nacos};
 use super::view::DatumView;
+use crate::limits;
+use crate::query::topic::Projection;
 
 /// A service with subscribers on this node.
 #[derive(Debug)]

@@ -3,16 +3,16 @@
 //! A registration for which the owner has no room leaves no trace: its connection gets its previous
 //! claim back, whether or not another connection has claimed the id since.
 
-use crate::cluster::exchange::{Denial, OwnerLimit, Removal, ToData, Token};
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::Precedence;
-use crate::protocol::instance_text::is_lease;
-use crate::session::refusal::RefusalReason;
+use rollcall_cluster::exchange::{Denial, OwnerLimit, Removal, ToData, Token};
+use rollcall_protocol::instance_text::is_lease;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::Precedence;
 
 use super::SessionRegistrations;
 use super::ledger::Rollback;
 use super::pending::{PendingResponse, RegistrationAction, ResponseKind};
 use super::unconfirmed::{ChangeKind, Exposure, PutState, RemovalReason, UnconfirmedChange};
+use crate::session::refusal::RefusalReason;
 
 impl SessionRegistrations {
     /// Handles the owner's confirmation or rejection of a change. Returns the request that the caller must

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use crate::cluster::digest::ClaimDigest;
-use crate::cluster::exchange::Token;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::{Holder, Publisher};
-use crate::session::core_message::BatchCall;
-use crate::session::refusal::RefusalReason;
+use rollcall_cluster::digest::ClaimDigest;
+use rollcall_cluster::exchange::Token;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Publisher};
 
 use super::batches::{DroppedInstance, InstanceRole, ProposedBatch};
 use super::{RegistrationAction, SessionRegistrations};
+use crate::session::core_message::BatchCall;
+use crate::session::refusal::RefusalReason;
 
 impl SessionRegistrations {
     /// Checks the session's limits, and holds room for the batch until [`Self::release_room`].

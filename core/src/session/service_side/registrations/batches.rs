@@ -21,15 +21,15 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::exchange::{Batch, ToData, Token};
-use crate::history::Cause;
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::model::publisher::{Holder, Publisher};
-use crate::session::core_message::RequestOrigin;
+use rollcall_cluster::exchange::{Batch, ToData, Token};
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Publisher};
 
 use super::ending::ClaimEnding;
+use crate::limits;
+use crate::session::core_message::RequestOrigin;
 
 /// The ring hash of a batch's service, and the token that it had when it was inserted.
 type BatchKey = (u64, Token);

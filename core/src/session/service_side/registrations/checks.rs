@@ -4,15 +4,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::cluster::exchange::{ToData, Token};
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::model::publisher::Publisher;
+use rollcall_cluster::exchange::{ToData, Token};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::Publisher;
 
 use super::SessionRegistrations;
 use super::pending::RegistrationAction;
 use super::unconfirmed::{ChangeKind, PutState};
+use crate::limits;
 
 /// The check of the gRPC clients after this node has rejoined. Meanwhile, another client with the same instance may have
 /// left a tombstone above theirs.

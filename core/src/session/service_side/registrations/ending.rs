@@ -1,8 +1,8 @@
 //! Why a connection's claim ends.
 
-use crate::history::{Cause, CauseHint, HintKind};
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::Precedence;
+use rollcall_cluster::history::{Cause, CauseHint, HintKind};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::Precedence;
 
 use super::RegistrationAction;
 

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{ClientClass, ConnectId};
+
 use crate::expiry::{Deadlines, Obstacles};
 use crate::limits::ClientTimes;
-use crate::machine::Instant;
-use crate::model::names::{ClientClass, ConnectId};
 
 /// Bounded by the stored publishers: only a connection that has some gets a grace period.
 #[derive(Debug)]

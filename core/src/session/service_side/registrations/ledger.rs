@@ -14,24 +14,23 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ahash::RandomState;
-
-use crate::cluster::digest::ClaimDigest;
-use crate::cluster::exchange::Token;
-use crate::cluster::slots::{Slot, SlotCount};
-use crate::limits;
-use crate::model::clients::ClientSelector;
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::model::publisher::{Holder, Precedence, Publisher};
-use crate::model::replacement::ReplacedRoom;
-use crate::session::core_message::CountChange;
-use crate::session::refusal::RefusalReason;
-use crate::session::service_side::service_index::ServiceIndex;
-use crate::support::budget::BudgetShare;
-use crate::support::sets::SmallSet;
-use crate::support::tables::{Seed, SeededMap};
+use rollcall_cluster::digest::ClaimDigest;
+use rollcall_cluster::exchange::Token;
+use rollcall_cluster::slots::{Slot, SlotCount};
+use rollcall_protocol::model::clients::ClientSelector;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::model::replacement::ReplacedRoom;
+use rollcall_protocol::support::budget::BudgetShare;
+use rollcall_protocol::support::sets::SmallSet;
+use rollcall_protocol::support::tables::{Seed, SeededMap};
 
 use super::service::{RegistrationClaims, ServiceRegistrations};
 use super::sums::SumsBySlot;
+use crate::limits;
+use crate::session::core_message::CountChange;
+use crate::session::refusal::RefusalReason;
+use crate::session::service_side::service_index::ServiceIndex;
 use budget::{Allowance, check_count, check_room, check_update, service_bytes};
 pub(in crate::session) use prefetch::{PREFETCH_BATCH, PrefetchTarget};
 pub(super) use rejections::Rollback;

@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
-use crate::cluster::exchange::{ToData, Token};
-use crate::history::CauseHint;
+use rollcall_cluster::exchange::{ToData, Token};
+use rollcall_cluster::history::CauseHint;
+use rollcall_protocol::model::names::{CoreId, DataInfoId, RegisterId};
+
 use crate::limits;
-use crate::model::names::{CoreId, DataInfoId, RegisterId};
 use crate::session::core_message::{CountChange, RequestOrigin, ServiceRefusal};
 use crate::session::refusal::RefusalReason;
 

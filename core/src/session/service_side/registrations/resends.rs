@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::exchange::{ToData, Token};
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::DataInfoId;
-use crate::model::publisher::Precedence;
-use crate::session::refusal::RefusalReason;
+use rollcall_cluster::exchange::{ToData, Token};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::Precedence;
 
 use super::SessionRegistrations;
 use super::pending::RegistrationAction;
 use super::unconfirmed::{ChangeKind, Exposure, PutState, RemovalReason};
+use crate::limits;
+use crate::session::refusal::RefusalReason;
 
 impl SessionRegistrations {
     /// Resends the unconfirmed changes of the selected services, built from the current state.

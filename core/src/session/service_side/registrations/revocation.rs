@@ -1,11 +1,11 @@
 //! Removes the publishers that a change of the access keys no longer allows.
 
-use crate::gateway::Revocation;
-use crate::history::Cause;
-use crate::model::names::{ConnectId, CoreId};
-use crate::session::core_message::ToSocket;
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::model::names::{ConnectId, CoreId};
 
 use super::{RegistrationAction, SessionRegistrations};
+use crate::gateway::Revocation;
+use crate::session::core_message::ToSocket;
 
 impl SessionRegistrations {
     /// Removes the claims that the connections of `core` have lost, also those in a grace period.

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
+
 use super::ledger::ClaimLedger;
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 
 /// Whether each connection's grace period was extended. Bounded by the connections that have one.
 #[derive(Debug)]

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use ahash::RandomState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
+use rollcall_cluster::exchange::Token;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::Publisher;
 use thin_vec::ThinVec;
 
-use crate::cluster::exchange::Token;
 use crate::limits;
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::model::publisher::Publisher;
 use crate::session::refusal::RefusalReason;
 
 /// The claims on one registration id of one service. Lookups usually miss the CPU cache, so this is

@@ -1,10 +1,10 @@
 //! Running digests of the active claims in each slot, so that sending digests reads no publisher.
 
-use crate::cluster::digest::ClaimDigest;
-use crate::cluster::slots::{Slot, SlotCount};
-use crate::model::names::DataInfoId;
-use crate::model::publisher::Publisher;
-use crate::support::tables::{Seed, SeededMap};
+use rollcall_cluster::digest::ClaimDigest;
+use rollcall_cluster::slots::{Slot, SlotCount};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::support::tables::{Seed, SeededMap};
 
 /// The digest of each slot that has had a claim.
 #[derive(Debug)]

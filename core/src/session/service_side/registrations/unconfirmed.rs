@@ -25,18 +25,16 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use rollcall_cluster::exchange::{Removal, Token};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Precedence, Publisher};
 use slab::Slab;
-
-use crate::cluster::exchange::{Removal, Token};
-use crate::limits;
-use crate::machine::Instant;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::{Precedence, Publisher};
-
-use crate::session::core_message::CountChange;
 
 use super::PendingResponse;
 use super::ending::ClaimEnding;
+use crate::limits;
+use crate::session::core_message::CountChange;
 
 /// A change that the owner has not confirmed.
 #[derive(Debug)]

@@ -4,12 +4,12 @@
 //! client has closed the connection, and the close arrives right behind the request. The claim therefore stays
 //! inactive, and its request unanswered, until its first timeout. It becomes active if its connection is still open then.
 
-use crate::cluster::exchange::Token;
-use crate::data::is_overdue_lease;
+use rollcall_cluster::exchange::Token;
 
 use super::SessionRegistrations;
 use super::pending::RegistrationAction;
 use super::unconfirmed::{ChangeKind, PutState};
+use crate::data::is_overdue_lease;
 
 impl SessionRegistrations {
     /// Whether a withheld change is newer than the active claim, and has an open connection. Equal values count too,

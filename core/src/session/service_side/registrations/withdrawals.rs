@@ -1,14 +1,14 @@
 //! Ends the claims of clients whose protocol has no versions.
 
-use crate::cluster::exchange::{Removal, Token};
-use crate::history::Cause;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::{Holder, Precedence, Publisher};
-use crate::session::core_message::CountChange;
+use rollcall_cluster::exchange::{Removal, Token};
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
 
 use super::SessionRegistrations;
 use super::pending::{PendingResponse, RegistrationAction, ResponseKind};
 use super::unconfirmed::{ChangeKind, RemovalReason};
+use crate::session::core_message::CountChange;
 
 impl SessionRegistrations {
     /// Withdraws one connection's claim on an id. A claim of another connection takes over in the

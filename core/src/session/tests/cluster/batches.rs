@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use rollcall_cluster::digest::ClaimDigest;
+use rollcall_cluster::exchange::{Batch, BatchVerdict, OwnerLimit};
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::model::clients::ClientSelector;
+
 use super::*;
-use crate::cluster::digest::ClaimDigest;
-use crate::cluster::exchange::{Batch, BatchVerdict, OwnerLimit};
 use crate::gateway::tests::{guard, key};
 use crate::gateway::{BoltPrincipals, Guard, KeyChange, Revocation};
-use crate::history::Cause;
-use crate::model::clients::ClientSelector;
 use crate::session::ClosedBy;
 use crate::session::request::{BatchInstance, BatchRequest};
 

@@ -1,9 +1,10 @@
 //! What a session reports about the publishers that left its views, after all copies of a slot are
 //! lost.
 
+use rollcall_cluster::resync::{departure_of, version_floor};
+use rollcall_protocol::model::publisher::{Holder, Precedence};
+
 use super::*;
-use crate::cluster::resync::{departure_of, version_floor};
-use crate::model::publisher::{Holder, Precedence};
 
 const OTHER_ID: &str = "other";
 

@@ -1,9 +1,10 @@
 //! The claims of leases, which move between session nodes.
 
+use rollcall_cluster::exchange::Denial;
+use rollcall_cluster::history::Cause;
+use rollcall_protocol::model::publisher::Precedence;
+
 use super::*;
-use crate::cluster::exchange::Denial;
-use crate::history::Cause;
-use crate::model::publisher::Precedence;
 
 #[test]
 fn a_lease_that_its_owner_hides_is_sent_again_above_the_tombstone_and_counted() {

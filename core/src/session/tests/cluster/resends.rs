@@ -1,9 +1,10 @@
 //! What a session sends again, and when: after a reconnect or at the owner's request, but not
 //! because a link is slow.
 
+use rollcall_cluster::exchange::{Denial, OwnerLimit};
+use rollcall_cluster::slots::Slot;
+
 use super::*;
-use crate::cluster::exchange::{Denial, OwnerLimit};
-use crate::cluster::slots::Slot;
 use crate::session::response::ClientResponse;
 
 impl ClusterFixture {

@@ -4,21 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::slots::{NodeState, SlotRow, SlotTableNode};
+use rollcall_cluster::slots::{NodeState, SlotRow, SlotTableNode};
+use rollcall_cluster::stats::Stats;
+use rollcall_meta_core::MetaCommand;
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::names::{ConnectId, CoreId, Incarnation, NodeId, Scope};
+use rollcall_protocol::model::probe::ProbeResult;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::budget::MemoryBudget;
+
 use crate::engine::tests::fixture::{TestEngines, TestSetup, member};
-use crate::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy, ProbeResult};
+use crate::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy};
 use crate::gateway::stored::{ListingEffect, ListingOptions};
 use crate::limits;
-use crate::meta::MetaCommand;
-use crate::model::boxes::Boxes;
-use crate::model::names::{ConnectId, CoreId, Incarnation, NodeId, Scope};
-use crate::model::version::DatumVersion;
 use crate::session::request::ClientRequest;
 use crate::session::response::ClientResponse;
 use crate::session::tests::node::{ZONE, registration_info, request_event, service};
 use crate::session::{ClosedBy, Event, SessionOptions};
-use crate::stats::Stats;
-use crate::support::budget::MemoryBudget;
 
 pub(super) const A: NodeId = NodeId(1);
 pub(super) const B: NodeId = NodeId(2);

@@ -1,10 +1,11 @@
 //! The first list of a service comes from a copy while its owner cannot send it.
 
+use rollcall_cluster::slots::{SlotFollower, TableVersion};
+use rollcall_protocol::model::names::NodeId;
+
 use super::cluster::Client;
 use super::*;
-use crate::cluster::slots::{SlotFollower, TableVersion};
 use crate::engine::tests::fixture::run_engine;
-use crate::model::names::NodeId;
 use crate::session::Event;
 use crate::session::core_message::{
     Barrier, BarrierKind, BarrierResult, Fallback, ListRead, Projection, ReadKind,

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use rollcall_protocol::model::names::NodeId;
+
 use super::cluster::{A, B, C, Client, TestCluster, replicated};
-use crate::model::names::NodeId;
 use crate::session::{ClosedBy, Event};
 
 /// A subscriber, and an older and a newer connection that have registered the same instance.

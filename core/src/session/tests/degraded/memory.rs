@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use rollcall_protocol::model::names::NodeId;
+use rollcall_protocol::support::budget::{MemoryBudget, MemoryCharge};
+
 use super::cluster::{A, B, C, Client, TestCluster, replicated};
 use crate::limits;
-use crate::model::names::NodeId;
 use crate::session::response::ClientResponse;
 use crate::session::{ClosedBy, RefusalReason};
-use crate::support::budget::{MemoryBudget, MemoryCharge};
 
 const LIMIT: usize = 100_000;
 const TEXT_BYTES: usize = 10_000;

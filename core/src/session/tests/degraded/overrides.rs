@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::link::{Advertised, Roles};
-use crate::limits;
-use crate::meta::MetaCommand;
-use crate::meta::cluster::NodeRecord;
-use crate::meta::cluster_settings::absent_nodes_id;
-use crate::meta::membership::AbsentNode;
-use crate::model::names::{NodeId, mix};
-use crate::session::ClosedBy;
-use crate::session::tests::overrides::{offline, put_override};
+use rollcall_cluster::link::{Advertised, Roles};
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_meta_core::cluster_settings::absent_nodes_id;
+use rollcall_meta_core::membership::AbsentNode;
+use rollcall_protocol::model::names::{NodeId, mix};
 
 use super::cluster::{A, B, C, Client, TestCluster, replicated};
+use crate::limits;
+use crate::session::ClosedBy;
+use crate::session::tests::overrides::{offline, put_override};
 
 /// A cluster in which `B` owns the service, with a publisher on it and a subscriber on each node.
 fn watching() -> (TestCluster, Client, [Client; 3]) {

@@ -1,15 +1,15 @@
 //! Persistent instances through failovers and in degraded mode.
 
-use crate::cluster::slots::SlotRow;
-use crate::gateway::probes::ProbeResult::{Passed, Refused};
-use crate::gateway::stored::Author;
-use crate::limits;
-use crate::meta::MetaCommand;
-use crate::model::names::NodeId;
-use crate::protocol::nacos::{Instance, NacosService, PersistentInstance};
-use crate::session::tests::node::service;
+use rollcall_cluster::slots::SlotRow;
+use rollcall_meta_core::MetaCommand;
+use rollcall_protocol::model::names::NodeId;
+use rollcall_protocol::model::probe::ProbeResult::{Passed, Refused};
+use rollcall_protocol::nacos::{Instance, NacosService, PersistentInstance};
 
 use super::cluster::{A, B, C, TestCluster, replicated};
+use crate::gateway::stored::Author;
+use crate::limits;
+use crate::session::tests::node::service;
 
 const PROBED: &str = "10.0.0.7:80?nacos.ephemeral=false";
 /// It keeps the list above the protect threshold, so that subscribers get only healthy instances.

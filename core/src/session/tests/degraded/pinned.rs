@@ -1,11 +1,12 @@
 //! While pushes are stopped, every node of a cluster returns the list from the time of the stop.
 
+use rollcall_meta_core::{MetaCommand, OffClient, Switch};
+use rollcall_protocol::json::JsonList;
+use rollcall_protocol::model::names::NodeId;
+
 use super::*;
 use crate::data::Data;
 use crate::engine::tests::fixture::run_engine;
-use crate::meta::{MetaCommand, OffClient, Switch};
-use crate::model::names::NodeId;
-use crate::protocol::json::JsonList;
 use crate::query::{PageCursor, Query, QueryResult};
 use crate::session::Event;
 use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, ListLookup, Projection};

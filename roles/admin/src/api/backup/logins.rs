@@ -5,10 +5,10 @@
 
 use rollcall_base::auth::passwords::hash_password;
 use rollcall_base::http::access::AccessPolicy;
-use rollcall_core::auth::{ANONYMOUS, AccessKey, derive_secret, password_id, password_salt};
 use rollcall_core::limits;
-use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_io::executor::rt;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, derive_secret, password_id, password_salt};
+use rollcall_meta_core::{MetaCommand, MetaState};
 
 use crate::api::openness;
 use crate::node::AdminNode;

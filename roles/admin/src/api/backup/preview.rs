@@ -4,10 +4,10 @@
 
 use rollcall_base::admin_api::backup::RetainedCredential;
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_core::auth::{ANONYMOUS, AccessKey, SecretChange};
-use rollcall_core::meta::{Blacklist, MetaCommand, MetaState, OffApp, replicas_id};
-use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, SecretChange};
+use rollcall_meta_core::{Blacklist, MetaCommand, MetaState, OffApp, replicas_id};
+use rollcall_protocol::model::names::DataInfoId;
 
 use super::{logins, retained};
 use crate::api::{ApiCall, keys, openness};

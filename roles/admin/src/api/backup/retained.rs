@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use rollcall_base::admin_api::backup::RetainedCredential;
-use rollcall_core::auth::{ANONYMOUS, AccessKey, NacosTokens, first_user};
-use rollcall_core::meta::{MetaCommand, MetaState};
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, NacosTokens, first_user};
+use rollcall_meta_core::{MetaCommand, MetaState};
 
 use crate::api::keys;
 

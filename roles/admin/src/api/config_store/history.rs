@@ -6,8 +6,8 @@ use rollcall_base::admin_api::config_store::{
 use rollcall_base::admin_api::envelope::Envelope;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{EntrySummary, VersionSummary};
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::config_store::{EntrySummary, VersionSummary};
 
 use super::{check_key_parameters, check_no_body, editor, limit_in, success, write_entry};
 use crate::api::{ApiCall, chunked};

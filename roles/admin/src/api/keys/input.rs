@@ -4,9 +4,9 @@ use rollcall_base::auth::passwords::{hash_password, matches_hash};
 use rollcall_base::config::password_text::check_password;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::auth::{PasswordHash, password_salt};
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
+use rollcall_meta_core::auth::{PasswordHash, password_salt};
 use serde_json::Value;
 
 use crate::api::ApiCall;

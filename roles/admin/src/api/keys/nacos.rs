@@ -4,13 +4,13 @@ use rollcall_base::admin_api::access::{AcceptedTokens, ImportedKey, TokenAccepta
 use rollcall_base::http::params;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::http::time::utc;
-use rollcall_core::auth::{
+use rollcall_core::limits;
+use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::auth::{
     AccessKey, AdminRole, ImportState, NacosTokens, PasswordHash, Pattern, first_user,
 };
-use rollcall_core::limits;
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::cluster_settings::nacos_tokens_id;
-use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::cluster_settings::nacos_tokens_id;
 use serde::Deserialize;
 use serde_json::json;
 

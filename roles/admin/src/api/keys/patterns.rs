@@ -4,9 +4,9 @@
 //! `public` for config entries. A pattern that names it in another way is stored together
 //! with that spelling. Every release therefore reads a stored key in the same way.
 
-use rollcall_core::auth::{AccessKey, Pattern, Permission};
-use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
-use rollcall_core::model::names::DEFAULT_INSTANCE_ID;
+use rollcall_meta_core::auth::{AccessKey, Pattern, Permission};
+use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
+use rollcall_protocol::model::names::DEFAULT_INSTANCE_ID;
 
 /// The patterns to store for a list that is separated by commas. A pattern that the `existing` key
 /// already has keeps its meaning, so repeating a command never widens access.
@@ -51,7 +51,7 @@ pub(super) fn parse(
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::auth::AdminRole;
+    use rollcall_meta_core::auth::AdminRole;
 
     use super::*;
 

@@ -7,11 +7,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use rollcall_base::http::params::{self, Params};
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::gateway::answers::MoveCause;
-use rollcall_core::meta::balance::{Transfers, plan_transfers};
-use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::model::names::NodeId;
 use rollcall_core::worker::client_move::{ClientMove, MoveTarget, Redirect};
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::balance::{Transfers, plan_transfers};
+use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::model::names::NodeId;
 use serde_json::json;
 
 use super::{LOADER_FACTOR, client};

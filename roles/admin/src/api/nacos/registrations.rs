@@ -7,10 +7,10 @@ use std::net::SocketAddr;
 
 use rollcall_base::http::params::canonical;
 use rollcall_core::limits;
-use rollcall_core::model::names::{DEFAULT_INSTANCE_ID, DataInfoId, Name};
-use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::query::{ConnectionRow, PublisherRow, Query, RegistrationRow, Selection};
-use rollcall_core::support::transfer_memory::TransferReservation;
+use rollcall_protocol::model::names::{DEFAULT_INSTANCE_ID, DataInfoId, Name};
+use rollcall_protocol::nacos::Instance;
+use rollcall_protocol::support::transfer_memory::TransferReservation;
 use serde_json::{Value, json};
 
 use super::NacosView;

@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures_channel::oneshot;
 use rollcall_base::admin_client::AdminClient;
 use rollcall_core::limits;
-use rollcall_core::meta::centers::{Center, DISCOVERY, is_discovery};
 use rollcall_io::executor::rt;
 use rollcall_io::host::random;
+use rollcall_meta_core::centers::{Center, DISCOVERY, is_discovery};
 use serde::Deserialize;
 
 use super::{NodeCondition, RoleNode, host_of};

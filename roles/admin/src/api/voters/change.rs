@@ -6,8 +6,8 @@ use std::rc::Rc;
 
 use futures_channel::oneshot;
 use rollcall_core::limits;
-use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::rt;
+use rollcall_protocol::model::names::NodeId;
 
 use super::plan::{self, Candidate};
 use crate::api::voter_list;

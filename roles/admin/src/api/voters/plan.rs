@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rollcall_core::limits;
-use rollcall_core::model::names::NodeId;
+use rollcall_protocol::model::names::NodeId;
 
 use crate::api::nodes::host_of;
 

@@ -4,15 +4,17 @@
 
 use std::sync::Arc;
 
+use rollcall_base::admin_api::import_report::ImportAction::{
+    Abort, Create, Overwrite, Skip, Unchanged,
+};
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_core::meta::MetaRefusal;
-use rollcall_core::meta::config_store::{
+use rollcall_meta_core::MetaRefusal;
+use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigCondition, ConfigEntry, ConfigRefusal, ConfigWrite, KeptAttributes,
     in_batches,
 };
 
-use super::ImportAction::{Abort, Create, Overwrite, Skip, Unchanged};
 use super::{CheckedImport, Consent, conflict, decide};
 use crate::config_store::ConfigEditor;
 use crate::node::split_refusal;

@@ -11,18 +11,19 @@ use std::sync::Arc;
 
 use hyper::StatusCode;
 use maud::{Markup, html};
+use rollcall_base::admin_api::import_report::ImportAction;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult};
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::ConfigEntry;
-use rollcall_core::protocol::nacos::Form;
-use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_io::http::{ClientPresence, HttpResponse};
+use rollcall_meta_core::config_store::ConfigEntry;
+use rollcall_protocol::nacos::Form;
+use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 
 use self::plan::BatchPlan;
 use super::{PROTOCOL, form_response};
 use crate::api::ApiCall;
 use crate::auth::audit::with_detail;
-use crate::config_store::import::{self, Consent, ImportAction};
+use crate::config_store::import::{self, Consent};
 use crate::console::{PageContext, SIGN_IN, figures, link, paths, redirect};
 
 /// The values of the field `onConflict`, with their labels.

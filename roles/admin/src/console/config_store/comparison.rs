@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use maud::{Markup, html};
 use rollcall_core::gateway::config_store::size_warning;
-use rollcall_core::meta::config_store::{ConfigEntry, GrayRule};
+use rollcall_meta_core::config_store::{ConfigEntry, GrayRule};
 
 use self::differences::differences;
 use super::background;

@@ -6,18 +6,19 @@ use hyper::StatusCode;
 use maud::{Markup, html};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::meta::config_store::ConfigKey;
-use rollcall_core::meta::namespaces::resolve;
-use rollcall_core::protocol::nacos::Form;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_meta_core::namespaces::resolve;
+use rollcall_protocol::nacos::Form;
 
 use super::batch::{BatchFields, BatchForm, BatchStep, EntryBatch, form_end};
 use super::editor::parse_form;
 use super::{background, entry_count, form_response, heading};
 use crate::api::ApiCall;
+use crate::config_store;
 use crate::config_store::record::{self, ConfigRecord};
 use crate::console::{PageContext, namespaces, paths};
-use crate::{config_store, settings};
+use crate::settings;
 
 /// `POST /console/configs/copy/preview`. The list sends only the selection, and gets the empty form.
 pub(crate) async fn preview(

@@ -5,9 +5,9 @@
 
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::meta::config_store::{ConfigCondition, ConfigEntry, ConfigKey, GrayRule};
-use rollcall_core::meta::namespaces;
-use rollcall_core::model::names::{Name, mix};
+use rollcall_meta_core::config_store::{ConfigCondition, ConfigEntry, ConfigKey, GrayRule};
+use rollcall_meta_core::namespaces;
+use rollcall_protocol::model::names::{Name, mix};
 
 use super::textarea;
 use crate::config_store::{ConfigEdit, gray, record};

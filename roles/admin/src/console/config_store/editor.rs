@@ -9,10 +9,10 @@ use hyper::StatusCode;
 use maud::{Markup, html};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult};
-use rollcall_core::auth::Permission;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{BETA, ConfigEntry, ConfigKey, DEFAULT_NAMESPACE};
 use rollcall_io::http::{HttpRequest, HttpResponse};
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::{BETA, ConfigEntry, ConfigKey, DEFAULT_NAMESPACE};
 
 use super::comparison::compare;
 use super::draft::{Draft, UNKNOWN_ORIGIN};

@@ -7,9 +7,9 @@ use maud::{Markup, html};
 use rollcall_base::config_store::archive::ExportFormat;
 use rollcall_base::config_store::transfer::export_body;
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_core::auth::Permission;
-use rollcall_core::meta::config_store::ConfigEntry;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::ConfigEntry;
 
 use super::{background, entry_count, heading, permission_notice};
 use crate::api::ApiCall;

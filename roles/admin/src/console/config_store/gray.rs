@@ -5,11 +5,11 @@ use std::sync::Arc;
 use maud::{Markup, html};
 use rollcall_base::admin_api::config_store::GrayStatus;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::auth::Permission;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{BETA, ConfigEntry, ConfigKey};
 use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::{BETA, ConfigEntry, ConfigKey};
 
 use super::comparison::compare;
 use super::editor::parse_form;

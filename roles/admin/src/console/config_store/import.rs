@@ -10,13 +10,13 @@ use rollcall_base::config_store::archive::{self, Export};
 use rollcall_base::config_store::bundle::{BundleReader, ImportTarget};
 use rollcall_base::config_store::transfer::ImportMemory;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::auth::Permission;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
-use rollcall_core::meta::config_store::dump::WorkBudget;
-use rollcall_core::meta::namespaces::resolve;
-use rollcall_core::protocol::nacos::Form;
 use rollcall_io::http::{ClientPresence, HttpResponse};
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
+use rollcall_meta_core::config_store::dump::WorkBudget;
+use rollcall_meta_core::namespaces::resolve;
+use rollcall_protocol::nacos::Form;
 
 use super::batch::{BatchFields, BatchForm, BatchStep, EntryBatch, form_end, presence};
 use super::{background, heading, permission_notice};

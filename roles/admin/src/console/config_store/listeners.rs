@@ -4,8 +4,8 @@ use maud::{Markup, html};
 use rollcall_base::admin_api::config_store::ClusterListeners;
 use rollcall_base::http::params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::meta::config_store::ConfigKey;
-use rollcall_core::model::listeners::ListenerState;
+use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_protocol::model::listeners::ListenerState;
 
 use super::{entry_heading, gray};
 use crate::config_store;

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult};
-use rollcall_core::auth::Permission;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
-use rollcall_core::meta::namespaces;
-use rollcall_core::protocol::nacos::tools::namespaces::{NamespaceInfo, new_id};
 use rollcall_io::host;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
+use rollcall_meta_core::namespaces;
+use rollcall_protocol::nacos::tools::namespaces::{NamespaceInfo, new_id};
 
 use super::editor::parse_form;
 use super::{form_response, heading, permission_notice};

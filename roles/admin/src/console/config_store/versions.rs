@@ -5,10 +5,10 @@ use std::sync::Arc;
 use maud::{Markup, html};
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::http::time::utc;
-use rollcall_core::auth::Permission;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigKey, VersionQuery, VersionSummary};
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::{ConfigKey, VersionQuery, VersionSummary};
 
 use super::comparison::compare;
 use super::{

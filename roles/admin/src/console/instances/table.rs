@@ -4,12 +4,12 @@ use std::net::IpAddr;
 
 use maud::{Markup, html};
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::gateway::RefusalKind;
 use rollcall_core::limits;
-use rollcall_core::meta::overrides::{EffectiveInstance, effective_instances};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::query::contains_ignoring_case;
+use rollcall_meta_core::overrides::{EffectiveInstance, effective_instances};
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::refusal::RefusalKind;
 
 use super::{INSTANCES, STATE, Target, health_badge, shortened, state_badges};
 use crate::console::paths::INSTANCE;

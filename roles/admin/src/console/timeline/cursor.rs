@@ -7,7 +7,7 @@
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::http::time::utc;
-use rollcall_core::history::{HistoryEntry, HistoryFilter, HistoryPage};
+use rollcall_cluster::history::{HistoryEntry, HistoryFilter, HistoryPage};
 use rollcall_core::limits;
 
 const PAGE_ROWS: usize = 200;

@@ -1,16 +1,16 @@
 //! The routes of Rollcall's own API, which all three admin ports serve.
 
 use rollcall_base::http::reply::Produces::{Anything, Text};
-use rollcall_core::auth::AdminRole::Administer;
-use rollcall_core::cluster::slots::NodeState;
-use rollcall_core::history::Cause::{Operator, Revoked};
-use rollcall_core::meta::Switch;
+use rollcall_cluster::history::Cause::{Operator, Revoked};
+use rollcall_cluster::slots::NodeState;
+use rollcall_meta_core::Switch;
+use rollcall_meta_core::auth::AdminRole::Administer;
 
 use super::{Route, administer, get, operate, post_query, set_switches, vital};
-use crate::api::instances::OverrideAction;
+use crate::api::instances::{self, OverrideAction};
 use crate::api::{
-    backup, busiest, centers, cluster, config_store, health, history, instances, keys, links, load,
-    search, switches, time_scale, voters,
+    backup, busiest, centers, cluster, config_store, health, history, keys, links, load, search,
+    switches, time_scale, voters,
 };
 use crate::auth::route_policy::ConfigUse::{Read, Show, Write};
 use crate::server::AdminServer;

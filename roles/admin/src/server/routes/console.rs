@@ -4,24 +4,25 @@
 use hyper::Method;
 use maud::Markup;
 use rollcall_base::http::reply::Produces;
-use rollcall_core::auth::AdminRole::Administer;
-use rollcall_core::history::Cause::Operator;
-use rollcall_core::meta::Switch;
+use rollcall_cluster::history::Cause::Operator;
+use rollcall_meta_core::Switch;
+use rollcall_meta_core::auth::AdminRole::Administer;
 
 use super::{Route, administer, get, operate, post_query, set_switches, vital};
 use crate::api::clients::PersistentChange::{Disable, Enable};
 use crate::api::instances::OverrideAction;
 use crate::api::{self, ApiCall, clients};
 use crate::auth::route_policy::ConfigUse::{Read, Show, Write};
+use crate::console::actions;
 use crate::console::actions::ConsoleAction::{
     self, DisableClients, EnableClients, PauseMoves, ResumeMoves, ResumePushing, StopPushing,
 };
 use crate::console::config_store::{
-    copy, editor, export, gray, import, listeners, namespace_list, versions,
+    self, copy, editor, export, gray, import, listeners, namespace_list, versions,
 };
 use crate::console::{
-    self, Frame, PageContext, actions, config_store, connections, instances, operators, overview,
-    paths, services, timeline,
+    self, Frame, PageContext, connections, instances, operators, overview, paths, services,
+    timeline,
 };
 use crate::server::handler::{Constant, IntoResult, rendering, with};
 use crate::server::{AdminServer, sign_in};

@@ -2,14 +2,14 @@
 
 use hyper::Method;
 use rollcall_base::http::reply::Produces::{Anything, Either, Text};
-use rollcall_core::history::Cause::Operator;
-use rollcall_core::meta::Switch::{DatumExpire, SessionRenew, StopPush};
+use rollcall_cluster::history::Cause::Operator;
+use rollcall_meta_core::Switch::{DatumExpire, SessionRenew, StopPush};
 
 use super::{Route, administer, get, operate, post_query, set_switches, vital};
-use crate::api::clients::ClientAction;
 use crate::api::clients::PersistentChange::{Disable, DisableBySide, Enable, Reduce};
-use crate::api::session_nodes::Reach;
-use crate::api::{clients, data, discovery, meta, nodes, session, session_nodes, switches, voters};
+use crate::api::clients::{self, ClientAction};
+use crate::api::session_nodes::{self, Reach};
+use crate::api::{data, discovery, meta, nodes, session, switches, voters};
 use crate::server::handler::with;
 
 /// Server discovery and inspection on the session port.

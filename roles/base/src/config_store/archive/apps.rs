@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::meta::config_store::ConfigEntry;
-use rollcall_core::protocol::http::parameters::decode_segment;
+use rollcall_meta_core::config_store::ConfigEntry;
+use rollcall_protocol::http::parameters::decode_segment;
 
 use super::error::ArchiveError;
 use super::memory::{ReaderMemory, check_count};

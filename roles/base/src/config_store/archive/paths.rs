@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use rollcall_core::meta::config_store::ConfigKey;
+use rollcall_meta_core::config_store::ConfigKey;
 
 use crate::config_store::kind::has_extension;
 

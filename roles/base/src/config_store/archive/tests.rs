@@ -5,7 +5,7 @@ mod names;
 
 use std::io::{Cursor, Write};
 
-use rollcall_core::meta::config_store::ConfigAttributes;
+use rollcall_meta_core::config_store::ConfigAttributes;
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 

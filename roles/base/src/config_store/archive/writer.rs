@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 use std::io::{self, Write};
 
 use rollcall_core::gateway::config_store::kind_of;
-use rollcall_core::meta::config_store::ConfigEntry;
+use rollcall_meta_core::config_store::ConfigEntry;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
@@ -112,7 +112,7 @@ fn scalar(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::meta::config_store::{ConfigAttributes, ConfigKey};
+    use rollcall_meta_core::config_store::{ConfigAttributes, ConfigKey};
 
     use super::*;
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::meta::config_store::dump::{ConfigInfoRow, NacosDump, SqlValue, TenantInfoRow};
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey, DEFAULT_NAMESPACE};
-use rollcall_core::meta::namespaces::check_new_id;
-use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
+use rollcall_meta_core::config_store::dump::{ConfigInfoRow, NacosDump, SqlValue, TenantInfoRow};
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, DEFAULT_NAMESPACE};
+use rollcall_meta_core::namespaces::check_new_id;
+use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 
 use crate::config_store::archive::Export;
 use crate::config_store::imported_entry::ImportedAttributes;

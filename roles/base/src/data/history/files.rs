@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rollcall_core::history::{Series, frame_header, frame_payloads};
+use rollcall_cluster::history::{Series, frame_header, frame_payloads};
 use rollcall_core::limits;
 
 pub(super) const ALL_SERIES: [Series; 3] = [Series::Regular, Series::Busy, Series::Notes];

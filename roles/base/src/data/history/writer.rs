@@ -5,10 +5,10 @@ use std::io;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use rollcall_core::history::{Block, HistoryEntry, Note, Series, entries_in};
+use rollcall_cluster::history::{Block, HistoryEntry, Note, Series, entries_in};
 use rollcall_core::limits;
-use rollcall_core::model::names::NodeId;
 use rollcall_io::log_limit::LogLimiter;
+use rollcall_protocol::model::names::NodeId;
 
 use super::files::{ALL_SERIES, SeriesWriter};
 use super::{HistoryOptions, SharedHistory};

@@ -3,18 +3,19 @@
 use std::path::Path;
 use std::time::Duration;
 
+use rollcall_core::data::journal::ExistingLog;
 use rollcall_core::data::journal::manifest::{Manifest, ManifestError};
 use rollcall_core::data::journal::replay::{Replay, Replayed};
 use rollcall_core::data::journal::segment::{
     ExpectedSegment, HeaderError, Scanned, Scanner, SegmentHeader, Tail,
 };
-use rollcall_core::data::journal::{ExistingLog, JournalFile};
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{CoreId, Interner};
-use rollcall_core::support::tables::Seed;
 use rollcall_io::clock::Clock;
 use rollcall_io::file::{DiskError, JournalFolder};
 use rollcall_io::host;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::disk::JournalFile;
+use rollcall_protocol::model::names::{CoreId, Interner};
+use rollcall_protocol::support::tables::Seed;
 
 use super::{CLUSTER, RecoveryError};
 

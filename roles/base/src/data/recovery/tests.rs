@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use rollcall_core::cluster::slots::SlotCount;
-use rollcall_core::data::journal::JournalFile;
+use rollcall_cluster::slots::SlotCount;
 use rollcall_core::data::journal::manifest::Manifest;
 use rollcall_core::data::journal::record::JournalEntry;
 use rollcall_core::data::journal::segment::{SegmentHeader, SegmentWriter};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::model::disk::JournalFile;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::support::tables::Seed;
 use tempfile::TempDir;
 
 use super::*;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-use rollcall_core::meta::config_store::{BETA, DEFAULT_NAMESPACE};
+use rollcall_meta_core::config_store::{BETA, DEFAULT_NAMESPACE};
 
 use super::history::{GrayHistory, PAGE_ROWS};
 use super::{SourceGray, SourceVersions};

@@ -5,14 +5,14 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 
-use rollcall_core::cluster::link::PieceSize;
+use rollcall_cluster::link::PieceSize;
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::ClusterCommand;
-use rollcall_core::meta::consensus::{ConsensusEvent, LogIndex};
-use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_meta::database::{decode, encode};
+use rollcall_meta_core::cluster::ClusterCommand;
+use rollcall_meta_core::consensus::{ConsensusEvent, LogIndex};
+use rollcall_protocol::model::names::NodeId;
 
 use super::download::Download;
 use super::{FollowerState, POLL_PAUSE, RETRY_INTERVAL};

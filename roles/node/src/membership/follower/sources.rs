@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::NodeId;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 /// How long other nodes are preferred to one that failed to send changes.
 const FAILURE_PENALTY: Duration = Duration::from_secs(5);

@@ -9,14 +9,15 @@ use rollcall_base::config_store::archive::{
 };
 use rollcall_base::config_store::transfer::{ImportMemory, export_body};
 use rollcall_base::messages::control::CreateConfigs;
-use rollcall_core::auth::Permission;
+use rollcall_core::gateway::Caller;
 use rollcall_core::gateway::config_store::{ConfigOutcome, ImportPlan, ImportPolicy};
-use rollcall_core::gateway::{Caller, Refusal};
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey};
-use rollcall_core::protocol::nacos::Form;
-use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation};
 use rollcall_io::clock::Clock;
 use rollcall_io::http::HttpBody;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey};
+use rollcall_protocol::nacos::Form;
+use rollcall_protocol::refusal::Refusal;
+use rollcall_protocol::support::transfer_memory::{TransferKind, TransferReservation};
 
 use crate::gateway::{Gateway, off_core};
 

@@ -1,12 +1,13 @@
 //! Reads the versions of an entry for a caller that may read the entry.
 
 use rollcall_base::messages::control::{ListConfigVersions, ReadConfigVersion};
-use rollcall_core::auth::Permission;
-use rollcall_core::gateway::{Caller, Refusal};
+use rollcall_core::gateway::Caller;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigVersion, VersionPage, VersionQuery};
-use rollcall_core::protocol::nacos::config_store::ConfigName;
-use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation};
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::{ConfigVersion, VersionPage, VersionQuery};
+use rollcall_protocol::nacos::config_store::ConfigName;
+use rollcall_protocol::refusal::Refusal;
+use rollcall_protocol::support::transfer_memory::{TransferKind, TransferReservation};
 
 use crate::gateway::Gateway;
 

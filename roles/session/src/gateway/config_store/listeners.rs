@@ -10,18 +10,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
+use rollcall_cluster::stats::Stats;
 use rollcall_core::gateway::config_store::{ConfigListeners, ListenKey, ListenRequest, ListenerId};
-use rollcall_core::gateway::{Caller, Guard, Principal, Refusal, answers};
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::config_store::{ConfigKey, GrayClient};
-use rollcall_core::model::listeners::ListenerList;
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::protocol::nacos::GrpcMessage;
-use rollcall_core::protocol::nacos::config_store::{ConfigName, ListenedConfig, response};
-use rollcall_core::protocol::nacos::push_order::PushKind;
-use rollcall_core::stats::Stats;
+use rollcall_core::gateway::{Caller, Guard, Principal, answers};
 use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::rt;
+use rollcall_meta_core::config_store::{ConfigKey, GrayClient};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::listeners::ListenerList;
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::nacos::GrpcMessage;
+use rollcall_protocol::nacos::config_store::{ConfigName, ListenedConfig, response};
+use rollcall_protocol::nacos::push_order::PushKind;
+use rollcall_protocol::refusal::Refusal;
 
 use crate::gateway::{Gateway, GrpcClient};
 

@@ -9,22 +9,22 @@ use rollcall_base::config::redaction::redact_echo;
 use rollcall_base::config_store::archive::ExportFormat;
 use rollcall_base::http::reply;
 use rollcall_base::http::time::utc;
+use rollcall_core::gateway::Protocol;
 use rollcall_core::gateway::config_store::{ConfigFilter, ConfigSearch, ImportPolicy};
-use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
-use rollcall_core::meta::config_store::ConfigKey;
-use rollcall_core::meta::namespaces;
-use rollcall_core::protocol::http::parameters::number;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::HttpResponse;
-
-use crate::gateway::{ImportFailure, ImportUpload, off_core};
-use crate::nacos::http::{RoutedRequest, malformed};
-use crate::nacos::versions::ApiVersion;
+use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_meta_core::namespaces;
+use rollcall_protocol::http::parameters::number;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::ConfigStoreHandler;
 use super::lists::ALL;
 use super::parameters::{group_parameter, header, namespace, text};
 use super::responses::{id_of, uncached};
+use crate::gateway::{ImportFailure, ImportUpload, off_core};
+use crate::nacos::http::{RoutedRequest, malformed};
+use crate::nacos::versions::ApiVersion;
 
 /// Nacos's codes for a file with invalid metadata, one that cannot be parsed, and one without entries.
 const INVALID_METADATA: u32 = 100_002;

@@ -2,16 +2,15 @@
 
 use hyper::StatusCode;
 use rollcall_base::http::reply;
-use rollcall_core::gateway::Refusal;
-use rollcall_core::meta::config_store::{BETA, GrayRule};
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::config_store::{BETA, GrayRule};
+use rollcall_protocol::refusal::Refusal;
 use serde_json::{Value, json};
-
-use crate::nacos::http::RoutedRequest;
-use crate::nacos::versions::ApiVersion;
 
 use super::responses::{RESOURCE_NOT_FOUND, coded_response, success_response, summary, uncached};
 use super::{ConfigStoreHandler, json_body, parameters};
+use crate::nacos::http::RoutedRequest;
+use crate::nacos::versions::ApiVersion;
 
 impl ConfigStoreHandler {
     pub(super) async fn describe_beta(

@@ -6,21 +6,19 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use rollcall_base::http::reply;
-use rollcall_core::gateway::Refusal;
 use rollcall_core::gateway::config_store::{ChosenVersion, ConfigOutcome, kind_of};
-use rollcall_core::meta::config_store::{ConfigEntry, GrayRule};
 use rollcall_io::http::{HttpResponse, http_date};
+use rollcall_meta_core::config_store::{ConfigEntry, GrayRule};
+use rollcall_protocol::refusal::Refusal;
 use serde_json::{Value, json};
 
-use crate::nacos::http::RoutedRequest;
-use crate::nacos::versions::{ApiVersion, NacosHttpResult};
-
-use super::json_body;
 use super::responses::{
     RESOURCE_NOT_FOUND, coded_response, success_response, summary, text_response, uncached,
     unless_empty,
 };
-use super::{CONFLICT, ConfigOperation, ConfigStoreHandler, NOT_FOUND, parameters};
+use super::{CONFLICT, ConfigOperation, ConfigStoreHandler, NOT_FOUND, json_body, parameters};
+use crate::nacos::http::RoutedRequest;
+use crate::nacos::versions::{ApiVersion, NacosHttpResult};
 
 const RESOURCE_CONFLICT: (u32, &str) = (20_005, "resource conflict");
 

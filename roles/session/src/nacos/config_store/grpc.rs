@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_base::config_store::transfer::no_memory;
+use rollcall_core::gateway::Caller;
 use rollcall_core::gateway::config_store::ConfigOutcome;
-use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::protocol::nacos::GrpcMessage;
-use rollcall_core::protocol::nacos::config_store::response::{self, ConfigResponseKind};
-use rollcall_core::protocol::nacos::config_store::{ConfigAction, ConfigName, ConfigRequest};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-
-use crate::gateway::GrpcClient;
+use rollcall_protocol::nacos::GrpcMessage;
+use rollcall_protocol::nacos::config_store::response::{self, ConfigResponseKind};
+use rollcall_protocol::nacos::config_store::{ConfigAction, ConfigName, ConfigRequest};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::{CONFLICT, ConfigStoreHandler, NOT_FOUND};
+use crate::gateway::GrpcClient;
 
 /// The Nacos error codes of a missing entry, and of a failed compare-and-set.
 const NOT_FOUND_CODE: u16 = 300;

@@ -5,21 +5,19 @@
 
 use hyper::StatusCode;
 use rollcall_base::http::time::utc;
-use rollcall_core::gateway::Refusal;
 use rollcall_core::gateway::config_store::kind_of;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigVersion, VersionQuery, VersionSummary};
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigVersion, VersionQuery, VersionSummary};
+use rollcall_protocol::refusal::Refusal;
 use serde_json::{Value, json};
 
-use crate::nacos::http::{RoutedRequest, malformed};
-use crate::nacos::versions::ApiVersion;
-
 use super::beta::rule_json;
-use super::json_body;
 use super::lists::page_start;
 use super::responses::{RESOURCE_NOT_FOUND, coded_response, text_response, uncached, unless_empty};
-use super::{ConfigOperation, ConfigStoreHandler, parameters};
+use super::{ConfigOperation, ConfigStoreHandler, json_body, parameters};
+use crate::nacos::http::{RoutedRequest, malformed};
+use crate::nacos::versions::ApiVersion;
 
 /// The names of the content, the MD5, the data key and the other attributes of one side of a change.
 type SideNames = [&'static str; 4];

@@ -4,9 +4,9 @@ use std::convert::Infallible;
 
 use bytes::Bytes;
 use rollcall_base::http::json_stream::{JsonStream, Pacing};
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpResponse, Sink};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::responses::uncached;
 

@@ -3,24 +3,23 @@
 use std::rc::Rc;
 
 use rollcall_base::http::json_stream::JsonStream;
-use rollcall_core::gateway::Refusal;
 use rollcall_core::gateway::config_store::{ConfigFilter, ConfigSearch};
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::ConfigKey;
-use rollcall_core::protocol::nacos::request::ServicePage;
-use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation};
 use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_protocol::nacos::request::ServicePage;
+use rollcall_protocol::refusal::Refusal;
+use rollcall_protocol::support::transfer_memory::{TransferKind, TransferReservation};
 use serde_json::Value;
-
-use crate::gateway::Gateway;
-use crate::nacos::http::RoutedRequest;
-use crate::nacos::versions::ApiVersion;
 
 use super::ConfigStoreHandler;
 use super::json_body::{self, ReaderPacing};
 use super::parameters::{self, group_parameter, text};
 use super::responses::summary;
+use crate::gateway::Gateway;
+use crate::nacos::http::RoutedRequest;
+use crate::nacos::versions::ApiVersion;
 
 /// The page that has every entry.
 pub(super) const ALL: ServicePage = ServicePage { number: 1, size: usize::MAX };

@@ -6,18 +6,18 @@ use std::rc::Rc;
 use hyper::StatusCode;
 use hyper::header::{CONNECTION, HeaderValue};
 use rollcall_base::config::redaction::redact_echo;
-use rollcall_core::gateway::{Protocol, Refusal};
+use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
-use rollcall_core::protocol::nacos::config_store::{ConfigName, long_poll};
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse};
-
-use crate::gateway::{Gateway, HttpError};
-use crate::nacos::http::{RoutedRequest, malformed};
+use rollcall_protocol::nacos::config_store::{ConfigName, long_poll};
+use rollcall_protocol::refusal::Refusal;
 
 use super::ConfigStoreHandler;
 use super::parameters::{gray_client, header};
 use super::responses::{text_response, uncached};
+use crate::gateway::{Gateway, HttpError};
+use crate::nacos::http::{RoutedRequest, malformed};
 
 const TIMEOUT_HEADER: &str = "Long-Pulling-Timeout";
 

@@ -2,18 +2,18 @@
 //! versions of the API.
 
 use hyper::StatusCode;
-use rollcall_core::gateway::{Protocol, Refusal};
-use rollcall_core::meta::config_store::GrayClient;
-use rollcall_core::meta::namespaces;
-use rollcall_core::protocol::nacos::config_store::{ConfigName, ConfigPublish};
-use rollcall_core::protocol::nacos::request::ServicePage;
+use rollcall_core::gateway::Protocol;
 use rollcall_io::http::HttpResponse;
-
-use crate::nacos::http::{RoutedRequest, malformed};
-use crate::nacos::versions::ApiVersion;
+use rollcall_meta_core::config_store::GrayClient;
+use rollcall_meta_core::namespaces;
+use rollcall_protocol::nacos::config_store::{ConfigName, ConfigPublish};
+use rollcall_protocol::nacos::request::ServicePage;
+use rollcall_protocol::refusal::Refusal;
 
 use super::responses::{coded_response, text_response};
 use super::{ConfigOperation, ConfigStoreHandler};
+use crate::nacos::http::{RoutedRequest, malformed};
+use crate::nacos::versions::ApiVersion;
 
 /// The default number of items on a page.
 const PAGE_SIZE: usize = 100;

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use rollcall_core::gateway::Refusal;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::ConfigEntry;
-use rollcall_core::protocol::nacos::config_store::response::QueriedConfig;
-use rollcall_core::support::transfer_memory::{
+use rollcall_meta_core::config_store::ConfigEntry;
+use rollcall_protocol::nacos::config_store::response::QueriedConfig;
+use rollcall_protocol::refusal::Refusal;
+use rollcall_protocol::support::transfer_memory::{
     ReservedBuffer, TransferKind, TransferMemory, TransferReservation,
 };
 

@@ -5,8 +5,8 @@ use hyper::StatusCode;
 use hyper::header::{CACHE_CONTROL, EXPIRES, HeaderValue, PRAGMA};
 use rollcall_base::http::reply;
 use rollcall_core::gateway::config_store::kind_of;
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey};
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey};
 use serde_json::{Value, json};
 
 use crate::nacos::versions::ApiVersion;

@@ -1,16 +1,16 @@
 //! Maps the gRPC calls of the naming service onto the gateway.
 
 use hyper::HeaderMap;
-use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind};
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::protocol::nacos::request::RequestedService;
-use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
-
-use crate::gateway::{self, GrpcCall, GrpcClient, GrpcStream, ResponseKind, Table};
+use rollcall_core::gateway::{Caller, Grant};
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::nacos::request::RequestedService;
+use rollcall_protocol::nacos::{Instance, PersistentInstance};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::NamingHandler;
+use crate::gateway::{self, GrpcCall, GrpcClient, GrpcStream, ResponseKind, Table};
 
 impl NamingHandler {
     /// Sets the client's ephemeral instances of a service, or deregisters the one in `removed`.

@@ -1,18 +1,18 @@
 //! The HTTP requests that read the instances of a service.
 
 use bytes::Bytes;
-use rollcall_core::auth::Permission;
-use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind, check_name};
-use rollcall_core::meta::overrides::listed_instances;
-use rollcall_core::protocol::nacos::{Form, Instance, NacosService, service_info};
+use rollcall_core::gateway::{Caller, Grant, check_name};
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::overrides::listed_instances;
+use rollcall_protocol::nacos::{Form, Instance, NacosService, service_info};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde_json::json;
-
-use crate::gateway::Endpoints;
-use crate::nacos::http::{FormRequest, malformed};
-use crate::nacos::versions::{NacosHttpCall, NacosHttpResult};
 
 use super::NamingHandler;
 use super::instance_writes::address_of;
+use crate::gateway::Endpoints;
+use crate::nacos::http::{FormRequest, malformed};
+use crate::nacos::versions::{NacosHttpCall, NacosHttpResult};
 
 impl NamingHandler {
     pub(super) async fn list_instances(

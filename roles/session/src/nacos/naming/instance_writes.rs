@@ -3,25 +3,24 @@
 
 use std::ops::Deref;
 
-use rollcall_core::auth::Permission;
 use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::meta::overrides::OverrideChange;
-use rollcall_core::protocol::instance_text::InstanceAddress;
-use rollcall_core::protocol::nacos::form::NacosHeartbeat;
-use rollcall_core::protocol::nacos::timers::HeartbeatTimer;
-use rollcall_core::protocol::nacos::{
-    Form, Instance, InstanceEdit, NacosService, PersistentInstance, rules,
-};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-
-use crate::nacos::http::{FormRequest, malformed};
-use crate::nacos::versions::{HEARTBEAT_UNKNOWN, NacosHttpResult};
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::overrides::OverrideChange;
+use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::nacos::form::NacosHeartbeat;
+use rollcall_protocol::nacos::timers::HeartbeatTimer;
+use rollcall_protocol::nacos::{
+    Form, Instance, InstanceEdit, NacosService, PersistentInstance, rules,
+};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::NamingHandler;
+use crate::nacos::http::{FormRequest, malformed};
+use crate::nacos::versions::{HEARTBEAT_UNKNOWN, NacosHttpResult};
 
 /// The code for an accepted heartbeat.
 const HEARTBEAT_ACCEPTED: u32 = 10_200;

@@ -2,18 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::meta::overrides::OverrideChange;
-use rollcall_core::protocol::nacos::batch::BatchTarget;
-use rollcall_core::protocol::nacos::metadata::parse_metadata;
-use rollcall_core::protocol::nacos::{Instance, NacosService};
+use rollcall_meta_core::overrides::OverrideChange;
+use rollcall_protocol::nacos::batch::BatchTarget;
+use rollcall_protocol::nacos::metadata::parse_metadata;
+use rollcall_protocol::nacos::{Instance, NacosService};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde_json::json;
 
+use super::NamingHandler;
 use crate::nacos::http::{FormRequest, malformed};
 use crate::nacos::versions::NacosHttpResult;
-
-use super::NamingHandler;
 
 impl NamingHandler {
     /// Edits the named instances, or else all that the caller may change. `new_value` maps each value

@@ -15,18 +15,18 @@ use std::task::Poll;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use rollcall_base::messages::{NacosPoll, PollMessage};
-use rollcall_core::gateway::{Grant, Refusal, RefusalKind};
+use rollcall_core::gateway::Grant;
 use rollcall_core::limits;
-use rollcall_core::model::names::{ConnectId, CoreId};
-use rollcall_core::protocol::nacos::{InstanceFilter, datagram};
 use rollcall_core::virtual_connections::{ClientKind, Reply};
 use rollcall_io::datagrams::ConnectedUdpSocket;
 use rollcall_io::executor::rt;
-use rollcall_io::net::SocketEndedBy;
-
-use crate::gateway::{Call, Endpoints, Gateway, Outlet};
+use rollcall_protocol::model::closing::SocketEndedBy;
+use rollcall_protocol::model::names::{ConnectId, CoreId};
+use rollcall_protocol::nacos::{InstanceFilter, datagram};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::NamingHandler;
+use crate::gateway::{Call, Endpoints, Gateway, Outlet};
 
 /// The largest acknowledgement datagram.
 const ACKNOWLEDGEMENT_BYTES_MAX: usize = 256;

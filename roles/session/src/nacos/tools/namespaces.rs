@@ -2,18 +2,17 @@
 
 use rollcall_base::messages::catalog::{CatalogQuery, NamespaceChange, ToolError, ToolErrorCode};
 use rollcall_core::gateway::check_name;
-use rollcall_core::protocol::nacos::Form;
-use rollcall_core::protocol::nacos::tools::ToolApi;
-use rollcall_core::protocol::nacos::tools::namespaces::{NamespaceInfo, new_id};
 use rollcall_io::host;
 use rollcall_io::http::HttpResponse;
-
-use crate::nacos::http::RoutedRequest;
+use rollcall_protocol::nacos::Form;
+use rollcall_protocol::nacos::tools::ToolApi;
+use rollcall_protocol::nacos::tools::namespaces::{NamespaceInfo, new_id};
 
 use super::ToolHandler;
 use super::queries::required;
 use super::responses::Wrapper;
 use super::routes::ToolOperation;
+use crate::nacos::http::RoutedRequest;
 
 /// Parses a request that reads namespaces.
 pub(super) fn read(

@@ -4,11 +4,12 @@ use percent_encoding::percent_decode_str;
 use rollcall_base::messages::catalog::{
     CatalogQuery, InstanceSearch, MemberSelection, ServiceSearch, ToolError, ToolErrorCode,
 };
-use rollcall_core::gateway::{Refusal, check_name, check_service};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::tools::nodes::MEMBER_STATES;
-use rollcall_core::protocol::nacos::tools::{NacosPage, NamePattern, ToolApi};
-use rollcall_core::protocol::nacos::{Form, NacosService};
+use rollcall_core::gateway::{check_name, check_service};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::tools::nodes::MEMBER_STATES;
+use rollcall_protocol::nacos::tools::{NacosPage, NamePattern, ToolApi};
+use rollcall_protocol::nacos::{Form, NacosService};
+use rollcall_protocol::refusal::Refusal;
 
 use crate::nacos::http::malformed;
 

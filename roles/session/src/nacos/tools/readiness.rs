@@ -6,13 +6,12 @@ use std::net::SocketAddr;
 use hyper::StatusCode;
 use rollcall_base::messages::NodeReadiness;
 use rollcall_base::messages::control::CheckReadiness;
-use rollcall_core::gateway::{Refusal, RefusalKind};
-use rollcall_core::protocol::nacos::tools::ToolApi;
+use rollcall_protocol::nacos::tools::ToolApi;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde_json::json;
 
-use crate::nacos::versions::NacosHttpResult;
-
 use super::ToolHandler;
+use crate::nacos::versions::NacosHttpResult;
 
 /// The port that Nacos clients assume for a server address without one.
 const DEFAULT_PORT: u16 = 8848;

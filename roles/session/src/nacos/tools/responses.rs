@@ -5,12 +5,12 @@ use hyper::StatusCode;
 use rollcall_base::config::redaction::redact_echo;
 use rollcall_base::http::reply;
 use rollcall_base::messages::catalog::{CatalogBody, ToolErrorCode};
-use rollcall_core::gateway::Refusal;
 use rollcall_core::limits;
-use rollcall_core::protocol::nacos::tools::ToolApi;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted};
+use rollcall_protocol::nacos::tools::ToolApi;
+use rollcall_protocol::refusal::Refusal;
 use serde_json::{Value, json};
 
 /// What surrounds the data of a response.

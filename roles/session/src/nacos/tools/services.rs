@@ -1,18 +1,18 @@
 //! The HTTP requests that list the names of services, and that create, change and remove a service.
 
 use rollcall_base::messages::catalog::{CatalogQuery, ToolError, ToolErrorCode};
-use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Grant, Refusal, RefusalKind, check_name};
-use rollcall_core::protocol::nacos::NacosService;
-use rollcall_core::protocol::nacos::settings::SettingsEdit;
-use rollcall_core::protocol::nacos::tools::{NacosPage, ToolApi};
+use rollcall_core::gateway::{Grant, check_name};
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::nacos::NacosService;
+use rollcall_protocol::nacos::settings::SettingsEdit;
+use rollcall_protocol::nacos::tools::{NacosPage, ToolApi};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde_json::json;
 
+use super::ToolHandler;
 use crate::nacos::http::{FormRequest, RoutedRequest, malformed};
 use crate::nacos::versions::NacosHttpResult;
-
-use super::ToolHandler;
 
 /// The page size of a request that names none.
 const PAGE_SIZE: usize = 20;

@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use rollcall_core::machine::Instant;
-use rollcall_core::model::lifetime::Lifetime;
-use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
-use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId, Scope};
+use rollcall_protocol::sofa::Boxes;
 
 use super::ConnectionKey;
 

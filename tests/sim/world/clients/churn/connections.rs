@@ -6,13 +6,13 @@ use std::fmt;
 use std::time::Duration;
 
 use rollcall_core::gateway::Principal;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{CoreId, RegisterId};
-use rollcall_core::protocol::bolt::{self, Decoded};
-use rollcall_core::protocol::sofa::ReceivedData;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ClientResponse;
 use rollcall_core::session::{self, ClosedBy, RefusalReason};
+use rollcall_protocol::bolt::{self, Decoded};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{CoreId, RegisterId};
+use rollcall_protocol::sofa::ReceivedData;
 
 use super::client::TextsByZone;
 use super::thieves::{HONEST, client_register_id, is_of_thief};

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use rollcall_core::data::journal::Durability;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::Scope;
 use rollcall_core::session::ClosedBy;
-use rollcall_core::support::tables::Seed;
 use rollcall_core::worker::ToCore;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::Scope;
+use rollcall_protocol::support::tables::Seed;
 
 use super::crashes::{CrashKind, ServiceVersions, has_reached};
 use super::workload::ZoneName;

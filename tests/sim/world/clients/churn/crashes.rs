@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rollcall_core::data::journal::Durability;
 use rollcall_core::limits;
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::support::tables::Seed;
 
 use super::connections::ReceivedPush;
 use super::planted::PlantedBug;

@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use rollcall_core::data::datum::Datum;
 use rollcall_core::limits;
-use rollcall_core::model::names::Scope;
 use rollcall_core::session::ClosedBy;
+use rollcall_protocol::model::names::Scope;
 
 use super::client::{ClientPublisher, ClientSubscriber, SimClient, TextsByZone};
 use super::connections::ReceivedPush;

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::exchange::{DatumChange, ToData, ToSession, Token};
-use rollcall_core::cluster::peer_message::PeerPayload;
+use rollcall_cluster::exchange::{DatumChange, ToData, ToSession, Token};
+use rollcall_cluster::peer_message::PeerPayload;
 use rollcall_core::data::{self, Data};
 use rollcall_core::engine::Observer;
-use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{CoreId, DataInfoId, NodeCore, RegisterId};
-use rollcall_core::model::publisher::{Precedence, Publisher};
-use rollcall_core::model::version::DatumVersion;
 use rollcall_core::session;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeCore, RegisterId};
+use rollcall_protocol::model::publisher::{Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::invariants::OwnerState;
 use super::planted::PlantedBug;

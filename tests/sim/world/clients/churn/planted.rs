@@ -3,11 +3,11 @@
 //!
 //! One bug is enabled at a time, and an invariant must catch it. This tests the simulator itself.
 
-use rollcall_core::data::journal::{DiskOperation, DiskQueue};
-use rollcall_core::model::names::CoreId;
 use rollcall_core::session::Event;
 use rollcall_core::session::core_message::{CoreMessage, ToHome};
 use rollcall_core::worker::SiblingMessage;
+use rollcall_protocol::model::disk::{DiskOperation, DiskQueue};
+use rollcall_protocol::model::names::CoreId;
 
 use super::ConnectionKey;
 use crate::world::journals::JournalDisk;

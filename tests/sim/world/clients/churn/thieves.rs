@@ -5,10 +5,10 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use rollcall_core::model::names::{RegisterId, RegistrationOwner};
 use rollcall_core::session::Event;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ReplyTo;
+use rollcall_protocol::model::names::{RegisterId, RegistrationOwner};
 
 use super::client::declared;
 use super::planted::PlantedBug;

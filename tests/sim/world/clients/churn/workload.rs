@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rollcall_core::data::journal::Durability;
-use rollcall_core::model::names::Scope;
 use rollcall_core::session::ClosedBy;
-use rollcall_core::support::tables::Seed;
 use rollcall_core::worker::ToCore;
+use rollcall_protocol::model::names::Scope;
+use rollcall_protocol::support::tables::Seed;
 
 use super::client::{ClientPublisher, ClientSubscriber, SendState, SimClient};
 use super::planted::PlantedBug;

@@ -1,11 +1,12 @@
 //! The calls of the fleet at a core with admission control.
 
-use rollcall_core::admission::{OVERLOADED, RequestSource, RequestTraits, WorkClass};
-use rollcall_core::gateway::{Refusal, RefusalKind, answers};
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::nacos::failure::CallType;
-use rollcall_core::support::address_key::AddressKey;
+use rollcall_cluster::admission::{OVERLOADED, RequestSource, RequestTraits, WorkClass};
+use rollcall_core::gateway::answers;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::failure::CallType;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::address_key::AddressKey;
 
 use super::gateway::{GatewayInput, address_of};
 use super::{CallKind, Delivery, Fleet, SDKS, Sdk};

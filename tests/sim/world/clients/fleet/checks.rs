@@ -9,14 +9,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use rollcall_cluster::history::{Cause, Change, entries_in};
 use rollcall_core::gateway::leases::LeaseReply;
-use rollcall_core::history::{Cause, Change, entries_in};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::overrides::Ending;
-use rollcall_core::model::names::CoreId;
-use rollcall_core::model::version::DatumVersion;
 use rollcall_core::virtual_connections::{CallResult, Reply};
+use rollcall_meta_core::overrides::Ending;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::CoreId;
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::guests::is_guest;
 use super::http::POLL_INTERVAL;

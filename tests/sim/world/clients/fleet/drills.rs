@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::support::tables::Seed;
 
 use super::provider::Intent;
 use super::{FIRST_STEADY, OVERRIDDEN};

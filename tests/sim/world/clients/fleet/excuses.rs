@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::{Slot, SlotRow};
+use rollcall_cluster::slots::{Slot, SlotRow};
 use rollcall_core::gateway::homes::LeaseSubject;
 use rollcall_core::gateway::leases::{LeaseMessage, LeaseReply};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
 use rollcall_core::virtual_connections::{CallResult, Reply};
+use rollcall_protocol::machine::Instant;
 
 use super::checks::{GRACE_TIME, SETTLE_TIME};
 use super::go::REFRESH_INTERVAL;

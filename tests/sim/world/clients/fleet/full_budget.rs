@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use rollcall_core::protocol::nacos::Instance;
-use rollcall_core::support::tables::Seed;
 use rollcall_core::virtual_connections::CallResult;
+use rollcall_protocol::nacos::Instance;
+use rollcall_protocol::support::tables::Seed;
 
 use super::gateway::Request;
 use super::provider::Intent;

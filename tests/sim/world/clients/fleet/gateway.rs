@@ -6,27 +6,26 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::admission::connections::{Admission, ConnectionlessPermit};
-use rollcall_core::auth::Permission;
+use rollcall_cluster::admission::connections::{Admission, ConnectionlessPermit};
 use rollcall_core::gateway::config_store::{ConfigListeners, ListenRequest, ListenerId};
 use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::gateway::{Caller, Guard, Protocol};
-use rollcall_core::machine::Now;
-use rollcall_core::meta::MetaState;
-use rollcall_core::meta::config_store::ConfigStore;
-use rollcall_core::model::closing::SocketEndedBy;
-use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, RegisterId};
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::nacos::config_store::ListenedConfig;
-use rollcall_core::protocol::nacos::{Instance, InstanceFilter, Visibility};
-use rollcall_core::support::budget::MemoryBudget;
-use rollcall_core::support::tables::Seed;
 use rollcall_core::virtual_connections::{
     ClientKind, GatewayEffect, GatewayHost, GatewayTable, Reply, TableOptions,
 };
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::ConfigStore;
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::closing::SocketEndedBy;
+use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, RegisterId};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::config_store::ListenedConfig;
+use rollcall_protocol::nacos::{Instance, InstanceFilter, Visibility};
+use rollcall_protocol::support::budget::MemoryBudget;
+use rollcall_protocol::support::tables::Seed;
 
-use super::guests::principal;
-use super::guests::{FLEET_KEY, GUEST_TICKET, GuestCall};
+use super::guests::{FLEET_KEY, GUEST_TICKET, GuestCall, principal};
 use super::lists::InstanceList;
 use super::releases::{config_name, config_of, gray_client};
 use super::{CallKind, Delivery, SDKS, Sdk, Target};

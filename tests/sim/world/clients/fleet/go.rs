@@ -4,9 +4,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use rollcall_core::gateway::{RefusalKind, answers};
-use rollcall_core::machine::Instant;
-use rollcall_core::protocol::nacos::failure::{CallType, FailureForm};
+use rollcall_core::gateway::answers;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::nacos::failure::{CallType, FailureForm};
+use rollcall_protocol::refusal::RefusalKind;
 
 use super::gateway::Request;
 use super::grpc::GrpcState;

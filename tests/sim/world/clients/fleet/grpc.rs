@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
-use rollcall_core::gateway::RefusalKind;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::model::version::DatumVersion;
 use rollcall_core::virtual_connections::ClientKind;
+use rollcall_meta_core::cluster::ClusterId;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::refusal::RefusalKind;
 
 use super::gateway::{GatewayInput, Request};
 use super::go::GoState;

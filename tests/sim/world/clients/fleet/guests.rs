@@ -8,17 +8,17 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use rollcall_core::admission::connections::ConnectionLimits;
-use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, Permission};
+use rollcall_cluster::admission::connections::ConnectionLimits;
 use rollcall_core::gateway::leases::{LeaseClient, LeaseRequest};
 use rollcall_core::gateway::{Caller, Principal, Protocol};
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::model::boxes::Boxes;
-use rollcall_core::model::names::{ConnectId, DataInfoId};
-use rollcall_core::protocol::nacos::{Instance, NacosService};
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::virtual_connections::{CallResult, GatewayTable};
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, Permission};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId};
+use rollcall_protocol::nacos::{Instance, NacosService};
 
 use super::checks::{GRACE_TIME, SETTLE_TIME};
 use super::gateway::{GatewayInput, GatewaySockets};

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::ConnectId;
 use rollcall_core::virtual_connections::{CallResult, ClientKind, Reply};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::ConnectId;
 
 use super::excuses::LeaseDates;
 use super::gateway::{GatewayInput, Request};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::machine::Instant;
-use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::nacos::ref_time::UNKNOWN_REF_TIME;
 use rollcall_core::virtual_connections::{CallResult, ListUpdate, Reply};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::ref_time::UNKNOWN_REF_TIME;
 
 use super::{App, SDKS, SERVICES};
 use crate::world::checks::exemption_tally::Exemption;

@@ -6,16 +6,17 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::{Slot, SlotRow};
+use rollcall_cluster::slots::{Slot, SlotRow};
 use rollcall_core::data::Data;
-use rollcall_core::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy, ProbeResult};
+use rollcall_core::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy};
 use rollcall_core::gateway::stored::Probe;
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::model::boxes::Boxes;
-use rollcall_core::model::names::{CoreId, DataInfoId};
-use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
 use rollcall_core::worker::ProbeEvent;
+use rollcall_meta_core::MetaCommand;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::names::{CoreId, DataInfoId};
+use rollcall_protocol::model::probe::ProbeResult;
+use rollcall_protocol::nacos::{Instance, PersistentInstance};
 
 use super::{SERVICES, service};
 use crate::world::checks::exemption_tally::Exemption;

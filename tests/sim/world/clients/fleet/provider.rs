@@ -1,7 +1,7 @@
 //! The instance of an application, and what the application has asked for.
 
-use rollcall_core::machine::Instant;
-use rollcall_core::protocol::nacos::Instance;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::nacos::Instance;
 
 use super::SERVICES;
 use crate::random::Random;

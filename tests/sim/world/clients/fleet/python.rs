@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use rollcall_core::gateway::answers;
-use rollcall_core::machine::Instant;
-use rollcall_core::protocol::nacos::failure::CallType;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::nacos::failure::CallType;
 
 use super::{Reach, SDKS, Sdk};
 use crate::world::OutageKind;

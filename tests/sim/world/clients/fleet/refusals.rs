@@ -7,14 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::auth::Permission;
-use rollcall_core::cluster::digest::ClaimDigest;
-use rollcall_core::gateway::{Caller, Guard, Protocol, RefusalKind};
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::model::version::DatumVersion;
+use rollcall_cluster::digest::ClaimDigest;
+use rollcall_core::gateway::{Caller, Guard, Protocol};
 use rollcall_core::older_peers::TYPED_PROTOCOL;
-use rollcall_core::protocol::nacos::Instance;
-use rollcall_core::support::tables::Seed;
+use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::nacos::Instance;
+use rollcall_protocol::refusal::RefusalKind;
+use rollcall_protocol::support::tables::Seed;
 
 use super::gateway::{GatewayInput, address_of};
 use super::{Delivery, Target};

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rollcall_core::gateway::config_store::{key_of, put_command, remove_command};
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::config_store::{
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::config_store::{
     BETA, ConfigCommand, ConfigCondition, ConfigKey, ConfigStore, GrayChange, GrayClient,
     HistoryCursor,
 };
-use rollcall_core::protocol::nacos::config_store::{ConfigName, ConfigPublish};
+use rollcall_protocol::nacos::config_store::{ConfigName, ConfigPublish};
 
 use super::SDKS;
 

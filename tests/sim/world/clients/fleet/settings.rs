@@ -2,11 +2,11 @@
 //! committed as soon as there is a leader.
 
 use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter, WriteStep};
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::meta::{MetaCommand, overrides, time_scale};
-use rollcall_core::protocol::nacos::ref_time::TimeScale;
-use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
+use rollcall_meta_core::cluster::ClusterId;
+use rollcall_meta_core::{MetaCommand, overrides, time_scale};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::nacos::ref_time::TimeScale;
+use rollcall_protocol::nacos::{Instance, PersistentInstance};
 
 use super::guests::{FLEET_KEY, principal};
 use super::releases::Releases;

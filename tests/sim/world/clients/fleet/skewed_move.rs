@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rollcall_core::protocol::nacos::Instance;
+use rollcall_protocol::nacos::Instance;
 
 use super::provider::Intent;
 use super::{FIRST_STEADY, OVERRIDDEN, SDKS, Sdk};

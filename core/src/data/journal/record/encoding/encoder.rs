@@ -2,13 +2,13 @@
 //! serializer makes a call for each number.
 
 use bincode::Options;
+use rollcall_protocol::encoding::delta::{self, ByteDelta, DeltaBase};
+use rollcall_protocol::model::names::{CompactAddress, DataInfoId, Name, RegisterId, Uuid};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::{RecordNumbers, options};
 use crate::data::journal::record::{JournalEntry, ServiceParts};
-use crate::encoding::delta::{self, ByteDelta, DeltaBase};
-use crate::model::names::{CompactAddress, DataInfoId, Name, RegisterId, Uuid};
-use crate::model::publisher::Publisher;
-use crate::model::version::DatumVersion;
 
 /// The variant tags of an encoded record.
 const PUT: u8 = 0;

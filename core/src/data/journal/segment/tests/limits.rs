@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn an_oversized_record_is_skipped_as_damage() {
     let name = "x".repeat(crate::limits::JOURNAL_RECORD_BYTES_MAX);
-    let service = crate::model::names::DataInfoId::new(&name, "", "");
+    let service = rollcall_protocol::model::names::DataInfoId::new(&name, "", "");
     let mut bytes = Vec::new();
     let mut writer = SegmentWriter::new(&header(), &mut bytes);
     writer.append(&JournalEntry::empty(&service, DatumVersion::new(8)), &mut bytes);

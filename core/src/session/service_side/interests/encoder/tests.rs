@@ -1,11 +1,12 @@
 //! Compares lists that are built from kept entries with lists that are encoded from nothing.
 
+use rollcall_cluster::exchange::DatumChange;
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::overrides::{self, Override};
+use rollcall_protocol::model::names::{RegisterId, mix};
+use rollcall_protocol::nacos::{InstanceFilter, service_info};
+
 use super::*;
-use crate::cluster::exchange::DatumChange;
-use crate::meta::MetaCommand;
-use crate::meta::overrides::{self, Override};
-use crate::model::names::{RegisterId, mix};
-use crate::protocol::nacos::{InstanceFilter, service_info};
 
 const HOSTS: [&str; 6] =
     ["a", "ab", "[::1]", "a-host-with-a-long-name-1", "a-host-with-a-long-name-0", "no host"];

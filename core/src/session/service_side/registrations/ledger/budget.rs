@@ -1,15 +1,15 @@
 //! The limits that a claim must meet: its connection's count, and the node's memory budget.
 
-use crate::limits;
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::model::publisher::{OVERHEAD_BYTES, Publisher};
-use crate::protocol::instance_text::bytes_without_health;
-use crate::session::core_message::BatchCall;
-use crate::session::refusal::RefusalReason;
-use crate::support::budget::BudgetShare;
-use crate::support::tables::SeededMap;
+use rollcall_protocol::instance_text::bytes_without_health;
+use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{OVERHEAD_BYTES, Publisher};
+use rollcall_protocol::support::budget::BudgetShare;
+use rollcall_protocol::support::tables::SeededMap;
 
 use super::{ClaimLedger, ClaimSet};
+use crate::limits;
+use crate::session::core_message::BatchCall;
+use crate::session::refusal::RefusalReason;
 
 /// The memory of a service besides its name and publishers: its table entries in the session and
 /// the owner.

@@ -3,8 +3,8 @@
 use std::hint::black_box;
 use std::sync::Arc;
 
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::Publisher;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::Publisher;
 
 use super::ClaimLedger;
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::Token;
-use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::{Precedence, Publisher};
+use rollcall_cluster::exchange::Token;
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Precedence, Publisher};
 
 use super::super::service::CONFIRMED;
 use super::{ClaimLedger, remove_from_index};

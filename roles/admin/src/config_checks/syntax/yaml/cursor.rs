@@ -1,6 +1,6 @@
 //! A position in a YAML text, with the rules for spaces, comments and line breaks.
 
-use rollcall_core::encoding::saved_text::BYTE_ORDER_MARK;
+use rollcall_protocol::encoding::saved_text::BYTE_ORDER_MARK;
 
 use crate::config_checks::syntax::{Finding, broken_at};
 

@@ -2,14 +2,15 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigStore};
-use rollcall_core::meta::namespaces;
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigStore};
+use rollcall_meta_core::namespaces;
 
 use super::{BatchFields, EntryBatch};
 use crate::auth::config_store_rights::ConfigRights;
 use crate::config_checks::warnings;
-use crate::config_store::import::{self, CheckedImport, ImportAction, ImportReport};
+use crate::config_store::import::{self, CheckedImport};
 use crate::console::PageContext;
 use crate::settings;
 

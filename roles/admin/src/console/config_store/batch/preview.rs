@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use maud::{Markup, html};
+use rollcall_base::admin_api::import_report::ImportAction::{
+    self, Abort, Create, Overwrite, Skip, Unchanged,
+};
 use rollcall_core::limits::{self, CONSOLE_PREVIEW_ROWS_MAX as ROWS_MAX};
-use rollcall_core::meta::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
-use rollcall_core::meta::namespaces;
+use rollcall_meta_core::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
+use rollcall_meta_core::namespaces;
 
 use super::BatchForm;
 use super::plan::BatchPlan;
-use crate::config_store::import::ImportAction::{self, Abort, Create, Overwrite, Skip, Unchanged};
 use crate::console::config_store::comparison::compare;
 use crate::console::config_store::entry_count;
 use crate::console::namespaces::Namespace;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::support::tables::Seed;
+use rollcall_protocol::support::tables::Seed;
 use zip::ZipArchive;
 
 use super::*;

@@ -1,7 +1,7 @@
 //! The response to an import. It can name every entry of a full store, so it is not built as a JSON tree.
 
 use bytes::Bytes;
-use rollcall_core::meta::config_store::ConfigKey;
+use rollcall_meta_core::config_store::ConfigKey;
 use serde::Serialize;
 
 use crate::gateway::ImportOutcome;
