@@ -18,8 +18,8 @@ use std::sync::OnceLock;
 
 pub use rollcall_admin as admin;
 pub use rollcall_base::config;
-pub use rollcall_meta as meta;
 pub use rollcall_node as node;
+pub use rollcall_raft as meta;
 pub use rollcall_session as session;
 
 /// The old paths of modules of `rollcall-base`.

@@ -59,7 +59,7 @@ const SOURCE_ROOTS: [&str; 15] = [
     "roles/base/src",
     "roles/client/src",
     "roles/import/src",
-    "roles/meta/src",
+    "roles/raft/src",
     "roles/node/src",
     "roles/session/src",
     "bench/src",

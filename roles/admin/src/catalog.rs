@@ -16,10 +16,10 @@ use std::rc::Rc;
 use rollcall_base::messages::GroupNames;
 use rollcall_base::messages::catalog::{CatalogBody, CatalogQuery, CatalogRequest, ToolError};
 use rollcall_cluster::slots::SlotSet;
-use rollcall_meta::database::encode;
 use rollcall_meta_core::nacos_switches;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::tools::switches;
+use rollcall_raft::database::encode;
 
 use super::node::AdminNode;
 use super::peer_query::CatalogPeerQuery;

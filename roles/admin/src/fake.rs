@@ -19,7 +19,6 @@ use rollcall_core::query::{
     SharedPublisher, SubscribedRow, SubscriberRow,
 };
 use rollcall_core::worker::client_move::ClientMove;
-use rollcall_meta::raft::{LatencyTotals, RecoveryPoint};
 use rollcall_meta_core::cluster::NodeRecord as Listed;
 use rollcall_meta_core::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
 use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaState};
@@ -32,6 +31,7 @@ use rollcall_protocol::sofa::Boxes;
 use rollcall_protocol::support::budget::MemoryBudget;
 use rollcall_protocol::support::listing_memory::ListingMemory;
 use rollcall_protocol::support::transfer_memory::TransferMemory;
+use rollcall_raft::raft::{LatencyTotals, RecoveryPoint};
 
 use super::api::peer_queries;
 use super::late_peers::LatePeers;

@@ -11,7 +11,7 @@
 //! them too: `catalog`, `config_checks`, `dns_names`, `overrides`, `history`, `scan` and `settings`.
 //!
 //! This crate is internal to the `rollcall` binary and may change in any release.
-//! It may use the `core` crates, `rollcall-io`, `rollcall-base` and `rollcall-meta`.
+//! It may use the `core` crates, `rollcall-io`, `rollcall-base` and `rollcall-raft`.
 #![forbid(unsafe_code)]
 
 pub mod api;

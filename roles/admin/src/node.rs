@@ -19,7 +19,6 @@ use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
 use rollcall_core::worker::client_move::ClientMove;
 use rollcall_io::links::LinkEndpoint;
 use rollcall_io::tls::TlsClientFiles;
-use rollcall_meta::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
 use rollcall_meta_core::cluster::NodeRecord as Listed;
 use rollcall_meta_core::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
 use rollcall_meta_core::consensus::NotCommitted;
@@ -29,6 +28,7 @@ use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{CoreId, DataInfoId, Name, NodeId};
 use rollcall_protocol::support::listing_memory::ListingMemory;
+use rollcall_raft::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
 
 use super::late_peers::LatePeers;
 use super::peer_query::{AdminPeerQuery, PeerError};

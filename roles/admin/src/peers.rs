@@ -1,8 +1,8 @@
 //! Sends typed queries to other nodes, so that no caller needs to know an encoding.
 
-pub(crate) use rollcall_meta::database::decode as bincode;
 use rollcall_meta_core::cluster::NodeRecord;
 use rollcall_protocol::model::names::NodeId;
+pub(crate) use rollcall_raft::database::decode as bincode;
 use serde::de::DeserializeOwned;
 
 use crate::node::{AdminNode, Pending};

@@ -25,7 +25,6 @@ use rollcall_core::limits;
 use rollcall_core::worker::ToCore;
 use rollcall_io::executor::rt;
 use rollcall_io::host;
-use rollcall_meta::store::{HistoryError, HistoryReader, SettingsStore};
 use rollcall_meta_core::auth::AccessKey;
 use rollcall_meta_core::cluster::ClusterId;
 use rollcall_meta_core::config_store::{ConfigCommand, ConfigKey, ConfigStore};
@@ -35,6 +34,7 @@ use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
 use rollcall_protocol::model::names::CoreId;
 use rollcall_protocol::support::backoff::Backoff;
 use rollcall_protocol::support::budget::MemoryBudget;
+use rollcall_raft::store::{HistoryError, HistoryReader, SettingsStore};
 
 use crate::core_client::{CoreClient, CoreReplies, total_affected};
 use config_store_history::ConfigHistory;

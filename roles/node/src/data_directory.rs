@@ -9,8 +9,8 @@ use rollcall_base::data::recovery::Journals;
 use rollcall_cluster::link::Secret;
 use rollcall_core::data::journal::Durability;
 use rollcall_io::file::DataDirectory;
-use rollcall_meta::store::SettingsStore;
 use rollcall_meta_core::MetaState;
+use rollcall_raft::store::SettingsStore;
 
 use crate::error::StartError;
 use crate::{clock, login_setup, membership, release_check, time_scale};

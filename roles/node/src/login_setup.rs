@@ -13,9 +13,9 @@ use rollcall_base::auth::passwords::hash_password;
 use rollcall_base::config::{Config, LOGIN_ADVICE};
 use rollcall_core::gateway::stored::WriteStep;
 use rollcall_io::executor::rt;
-use rollcall_meta::store::SettingsStore;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, first_user, password_salt};
 use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_raft::store::SettingsStore;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -38,13 +38,13 @@ use rollcall_cluster::link::{Advertised, LinkPurpose, NodeIdentity, ProtocolRang
 use rollcall_io::executor::{self, RunningCore};
 use rollcall_io::links::{LinkEndpoint, LinkInfo, LinkObserver, LinkService, Links, PeerListener};
 use rollcall_io::tls::LinkTls;
-use rollcall_meta::dialer::MetaDialer;
-use rollcall_meta::raft::{RaftFile, RaftHandle, RaftOptions, RaftTimings};
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::bootstrap::BootstrapConfig;
 use rollcall_meta_core::cluster::NodeRecord;
 use rollcall_meta_core::cluster_settings::ConfiguredSettings;
 use rollcall_meta_core::membership::{Membership, MembershipOptions};
+use rollcall_raft::dialer::MetaDialer;
+use rollcall_raft::raft::{RaftFile, RaftHandle, RaftOptions, RaftTimings};
 
 use crate::engine_setup::Recovered;
 

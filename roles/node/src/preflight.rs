@@ -9,8 +9,8 @@ use rollcall_base::host;
 use rollcall_base::tls::NodeTls;
 use rollcall_io::file::{DataDirectory, LockError};
 use rollcall_io::listener::{self, ListenError};
-use rollcall_meta::raft::RaftFile;
-use rollcall_meta::store::SettingsStore;
+use rollcall_raft::raft::RaftFile;
+use rollcall_raft::store::SettingsStore;
 use rustix::fs::{Access, access};
 
 use super::membership::node_id;

@@ -19,8 +19,8 @@ use rollcall_io::file::{DataDirectory, LockError, replace};
 use rollcall_io::host::random;
 use rollcall_io::links::{LinkEndpoint, identify_peers};
 use rollcall_io::signal::Signals;
-use rollcall_meta::raft::{RaftFile, last_state};
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::raft::{RaftFile, last_state};
 
 use super::membership::{ClusterMember, node_id};
 use crate::error::StartError;

@@ -17,9 +17,9 @@ use rollcall_io::executor::{RunningCore, Wakeup, rt};
 use rollcall_io::http::{HandoffChannel, HttpListener, HttpServer};
 use rollcall_io::mesh::Mesh;
 use rollcall_io::signal;
-use rollcall_meta::store::SettingsStore;
 use rollcall_meta_core::MetaState;
 use rollcall_protocol::support::budget::MemoryBudget;
+use rollcall_raft::store::SettingsStore;
 
 use crate::admin_settings::AdminSettings;
 use crate::control::{self, Control};

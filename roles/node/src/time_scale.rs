@@ -2,9 +2,9 @@
 
 use rollcall_base::config::Config;
 use rollcall_io::file::DataDirectory;
-use rollcall_meta::store::SettingsStore;
 use rollcall_meta_core::{MetaState, time_scale};
 use rollcall_protocol::nacos::ref_time::TimeScale;
+use rollcall_raft::store::SettingsStore;
 
 const LEGACY_NOTICE: &str = "Nacos clients get lastRefTime on the legacy scale, so they cannot move to a Nacos server without a restart; run `rollcall last-ref-time milliseconds`, then restart them";
 

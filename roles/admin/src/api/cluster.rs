@@ -13,11 +13,11 @@ use rollcall_cluster::pressure::NodePressure;
 use rollcall_cluster::slots::NodeState;
 use rollcall_core::query::CoreCounts;
 use rollcall_io::http::HttpResponse;
-use rollcall_meta::raft::RaftStatus;
 use rollcall_meta_core::cluster::NodeRecord as Listed;
 use rollcall_meta_core::membership::{UnhealthyNode, forget_absent_node};
 use rollcall_meta_core::{MetaCommand, drained};
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::raft::RaftStatus;
 
 use super::{ApiCall, meta, voter_list};
 use crate::faults::{self, HealthInputs, NodeLine};

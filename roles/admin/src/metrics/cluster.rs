@@ -1,7 +1,7 @@
 //! The cluster, slot and Raft metrics of a cluster member.
 
-use rollcall_meta::raft::{LatencyTotals, RaftStatus};
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::raft::{LatencyTotals, RaftStatus};
 
 use super::{Exposition, seconds};
 use crate::{ClusterFacts, NodeFacts, SlotFacts, faults};

@@ -7,7 +7,7 @@ use std::{env, fs};
 use rollcall_base::auth::node_guard::NodeGuard;
 use rollcall_cluster::stats::Stats;
 use rollcall_io::links::LinkTable;
-use rollcall_meta::raft::RaftStatus;
+use rollcall_raft::raft::RaftStatus;
 
 use super::{Exposition, exposition, links, tests};
 use crate::{ClusterFacts, NodeFacts, Role, SlotFacts, fake};

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use rollcall_core::limits;
 use rollcall_core::query::{ListedPublishers, Query, QueryResult, Selection};
-use rollcall_meta::database::encode;
 use rollcall_meta_core::overrides::Registration;
 use rollcall_protocol::instance_text::InstanceAddress;
 use rollcall_protocol::model::names::{DataInfoId, NodeId};
@@ -12,6 +11,7 @@ use rollcall_protocol::model::publisher::Publisher;
 use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::nacos::ServiceSettings;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_raft::database::encode;
 use serde::{Deserialize, Serialize};
 
 use crate::copies::{CopySources, OwnPublishers};

@@ -66,7 +66,7 @@ impl ScanFilter {
 #[cfg(test)]
 mod tests {
     use rollcall_cluster::slots::SlotCount;
-    use rollcall_meta::database::encode;
+    use rollcall_raft::database::encode;
 
     use super::*;
 

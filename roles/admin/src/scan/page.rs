@@ -90,7 +90,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use rollcall_cluster::slots::Slot;
-    use rollcall_meta::database::encode;
+    use rollcall_raft::database::encode;
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! Health and readiness by role and phase.
 
-use rollcall_meta::raft::RaftStatus;
 use rollcall_meta_core::membership::{AbsentNode, UnhealthyNode};
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::raft::RaftStatus;
 
 use super::*;
 

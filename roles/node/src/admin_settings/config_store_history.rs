@@ -10,11 +10,11 @@ use rollcall_base::config::Config;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_meta::store::{
-    HistoryError, HistoryReader, HistoryRetention, SettingsStore, VersionBytes,
-};
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::config_store::{ConfigVersion, HistoryCursor};
+use rollcall_raft::store::{
+    HistoryError, HistoryReader, HistoryRetention, SettingsStore, VersionBytes,
+};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 

@@ -22,7 +22,6 @@ use rollcall_core::worker::client_move::ClientMove;
 use rollcall_io::clock::Clock;
 use rollcall_io::links::LinkEndpoint;
 use rollcall_io::{executor, interfaces};
-use rollcall_meta::raft::RecoveryPoint;
 use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
 };
@@ -31,6 +30,7 @@ use rollcall_meta_core::{MetaCommand, MetaState};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_protocol::support::listing_memory::ListingMemory;
+use rollcall_raft::raft::RecoveryPoint;
 
 use super::Control;
 use crate::core_client::{timed_out, total_affected};

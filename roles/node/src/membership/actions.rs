@@ -8,12 +8,12 @@ use rollcall_cluster::slots::SlotTable;
 use rollcall_core::worker::{ClusterTopology, ToCore};
 use rollcall_io::executor::rt;
 use rollcall_io::links::refuses_connections;
-use rollcall_meta::database::encode;
 use rollcall_meta_core::membership::{
     Action, Event, FAILOVER_ROOM_PROTOCOL, HealthReport, HealthSummary,
 };
 use rollcall_meta_core::{MetaCommand, drained};
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::database::encode;
 
 use super::member::ClusterMember;
 use super::messages::{LeaseRenewal, RENEW, ROUND_REQUEST};

@@ -12,8 +12,8 @@ use rollcall_cluster::clock_skew::{ClockReading, ClockSkew, skews_from_reference
 use rollcall_core::worker::ToCore;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_meta::database::{decode, encode};
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::database::{decode, encode};
 
 use super::member::ClusterMember;
 use super::messages::READ_CLOCK;

@@ -9,9 +9,9 @@ use std::time::Duration;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_meta::store::{HistoryReader, VersionBytes};
 use rollcall_meta_core::config_store::ConfigVersion;
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::store::{HistoryReader, VersionBytes};
 use serde::{Deserialize, Serialize};
 
 use super::member::ClusterMember;

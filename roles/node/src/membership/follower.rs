@@ -18,12 +18,12 @@ use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::links::{LinkRequestError, Links, SendError};
-use rollcall_meta::database::{decode, encode};
 use rollcall_meta_core::cluster::{ClusterCommand, CommandResult};
 use rollcall_meta_core::consensus::{
     ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
 };
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::database::{decode, encode};
 
 use super::change_signal::ChangeSignal;
 use super::messages::{FOLLOW, FollowRequest, FollowResponse, PROPOSE, ProposeResponse};

@@ -17,12 +17,12 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::links::{LinkEndpoint, Links};
 use rollcall_io::signal::Signals;
-use rollcall_meta::raft::{RaftHandle, RaftOptions};
 use rollcall_meta_core::cluster::{ClusterState, NodeRecord};
 use rollcall_meta_core::consensus::LogIndex;
 use rollcall_meta_core::membership::{Event, LocalStatus, Membership, Phase};
 use rollcall_protocol::machine::{Instant, Machine};
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::raft::{RaftHandle, RaftOptions};
 
 use super::client_balance::ClientCounts;
 use super::local_node::LocalNode;

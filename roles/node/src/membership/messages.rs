@@ -2,10 +2,10 @@
 
 use rollcall_cluster::link::{LinkTopic, compression};
 use rollcall_core::limits;
-use rollcall_meta::database::{decode, encode};
 use rollcall_meta_core::cluster::{ClusterCommand, CommandResult, EncodedState};
 use rollcall_meta_core::consensus::{LogIndex, NotCommitted};
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::database::{decode, encode};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 

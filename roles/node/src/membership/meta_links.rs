@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
-use rollcall_meta::dialer::MetaDialer;
+use rollcall_raft::dialer::MetaDialer;
 
 use super::member::ClusterMember;
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use rollcall_io::file::{check_regular_file, read_if_exists, replace};
 use rollcall_io::host::random_bytes;
-use rollcall_meta::raft::RaftFile;
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::raft::RaftFile;
 
 /// The file with the id and its checksum, in hexadecimal.
 pub(crate) const FILE: &str = "node";

@@ -17,10 +17,10 @@ use rollcall_core::query::CoreCounts;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::interfaces;
-use rollcall_meta::database::{decode, encode};
-use rollcall_meta::store::VersionBytes;
 use rollcall_meta_core::consensus::{LogIndex, NotCommitted};
 use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_raft::database::{decode, encode};
+use rollcall_raft::store::VersionBytes;
 use serde::{Deserialize, Serialize};
 
 use super::config_store_sync::VersionsRequest;

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use rollcall_core::limits;
-use rollcall_meta::database::{decode, encode};
 use rollcall_meta_core::cluster::ClusterCommand;
 use rollcall_meta_core::consensus::LogIndex;
+use rollcall_raft::database::{decode, encode};
 
 /// What a command counts for beyond its encoded size.
 const ENTRY_OVERHEAD_BYTES: usize = 48;

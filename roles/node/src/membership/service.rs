@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use rollcall_cluster::link::{LinkTopic, Peer};
 use rollcall_io::links::{LinkService, ReplyFuture};
-use rollcall_meta::database::{decode, encode};
 use rollcall_meta_core::membership::{Event, HealthReport, HealthSummary};
+use rollcall_raft::database::{decode, encode};
 
 use super::actions::{
     HEALTH_REPORT_WITH_LOAD, HEALTH_REPORT_WITH_MEMORY, HEALTH_SUMMARY_WITH_LOADS,

@@ -14,12 +14,12 @@ use rollcall_cluster::slots::TableChange;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{RunningCore, rt};
-use rollcall_meta::raft::{LatencyTotals, RaftHandle, RaftStatus};
 use rollcall_meta_core::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, CommandResult};
 use rollcall_meta_core::consensus::{ConsensusEvent, LogIndex, NotCommitted, ProposalId};
 use rollcall_meta_core::membership::{Event, Source};
 use rollcall_meta_core::{MetaCommand, MetaRefusal};
 use rollcall_protocol::machine::Instant;
+use rollcall_raft::raft::{LatencyTotals, RaftHandle, RaftStatus};
 
 use super::follower::MetaFollower;
 use super::member::ClusterMember;

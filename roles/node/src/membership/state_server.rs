@@ -11,11 +11,11 @@ use rollcall_cluster::link::LinkTopic;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_meta::database::{decode, encode};
 use rollcall_meta_core::cluster::{ClusterCommand, ClusterState, EncodedState};
 use rollcall_meta_core::consensus::LogIndex;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::database::{decode, encode};
 
 use super::change_signal::ChangeSignal;
 use super::messages::{

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_meta::raft::{RaftHandle, RaftOptions, RecoveryPoint};
 use rollcall_meta_core::consensus::Leadership;
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::raft::{RaftHandle, RaftOptions, RecoveryPoint};
 
 use super::member::ClusterMember;
 

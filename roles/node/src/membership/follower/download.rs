@@ -1,9 +1,9 @@
 //! Reassembles a payload from its pieces.
 
 use rollcall_core::limits;
-use rollcall_meta::database::decode;
 use rollcall_meta_core::cluster::EncodedState;
 use rollcall_meta_core::consensus::ConsensusEvent;
+use rollcall_raft::database::decode;
 
 use crate::membership::messages::{Payload, PayloadContent, Wanted};
 
@@ -77,9 +77,9 @@ impl Download {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_meta::database::encode;
     use rollcall_meta_core::cluster::ClusterState;
     use rollcall_meta_core::consensus::LogIndex;
+    use rollcall_raft::database::encode;
 
     use super::*;
 

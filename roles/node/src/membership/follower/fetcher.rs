@@ -9,10 +9,10 @@ use rollcall_cluster::link::PieceSize;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_meta::database::{decode, encode};
 use rollcall_meta_core::cluster::ClusterCommand;
 use rollcall_meta_core::consensus::{ConsensusEvent, LogIndex};
 use rollcall_protocol::model::names::NodeId;
+use rollcall_raft::database::{decode, encode};
 
 use super::download::Download;
 use super::{FollowerState, POLL_PAUSE, RETRY_INTERVAL};
