@@ -10,17 +10,17 @@ use std::sync::Arc;
 
 use rollcall_cluster::admission::connections::{Admission, ConnectionLimits};
 use rollcall_io::clock::Clock;
+use rollcall_io::executor::mesh::{self, Mesh, MeshAddress};
+use rollcall_io::executor::signal::Signals;
 use rollcall_io::executor::{
     CoreAssignment, WakeHandle, Wakeup, available_cpus, plan_cores, prepare_process, run_control,
     start_core,
 };
 use rollcall_io::listener::bind_all;
-use rollcall_io::mesh::{self, Mesh, MeshAddress};
 use rollcall_io::net::{
     Flow, FrameLen, FrameService, Framing, Net, NetOptions, Outgoing, TransportKind,
 };
 use rollcall_io::probe::probe;
-use rollcall_io::signal::Signals;
 use rollcall_protocol::model::closing::SocketEndedBy;
 use rollcall_protocol::model::names::{ConnectId, CoreId};
 

@@ -3,7 +3,10 @@
 
 mod cpus;
 mod mailbox;
+pub mod mesh;
+pub mod raft_runtime;
 pub mod rt;
+pub mod signal;
 mod wakeup;
 
 use std::cell::Cell;

@@ -1,9 +1,17 @@
-//! Facts about the host: its boot id, memory, randomness and clock state.
+//! Facts about the host: its boot id, memory, randomness and clock state, and in the submodules its
+//! CPUs, its interfaces and the memory of this process.
+
+pub mod allocator;
+mod cgroup;
+pub mod cpu_quotas;
+pub mod cpu_wait;
+pub mod interfaces;
+mod memory_limit;
+pub mod process_group;
+pub mod program_pages;
 
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
-
-use crate::memory_limit;
 
 /// The kernel generates a new id at each boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";

@@ -3,12 +3,12 @@
 //!
 //! A process starts with [`probe`] and [`executor`]: one pinned executor per core and one control
 //! executor. Each core runs one event loop, which `examples/echo_server.rs` shows in full. [`net`]
-//! delivers the frames of its connections and [`mesh`] the messages of other cores. When neither
+//! delivers the frames of its connections and [`executor::mesh`] the messages of other cores. When neither
 //! has work, the core sleeps on its [`executor::Wakeup`].
 //!
-//! [`grpc`], [`http`], [`datagrams`] and [`udp_server`] serve other protocols. [`links`] connects nodes.
-//! [`mod@file`] writes the journal, and [`raft_runtime`] runs Raft. [`listener`], [`signal`],
-//! [`clock`], [`interfaces`] and [`host`] provide the other host services.
+//! [`grpc`], [`http`] and [`sockets`] serve other protocols. [`links`] connects nodes.
+//! [`mod@file`] writes the journal, and [`executor::raft_runtime`] runs Raft.
+//! [`listener`], [`clock`] and [`host`] provide the other host services.
 //!
 //! Invariants:
 //! 1. A connection stays on the core that accepted it, and its id is never reused.
@@ -22,40 +22,30 @@
 //! This crate is internal, and its items may change in any release. A module that has moved stays
 //! reachable at its old path.
 
-pub mod allocator;
 pub mod buffer_budget;
-mod cgroup;
 pub mod clock;
-pub mod cpu_quotas;
-pub mod cpu_wait;
-pub mod datagrams;
 pub mod executor;
 pub mod file;
 pub mod grpc;
 pub mod host;
 pub mod http;
-pub mod interfaces;
 pub mod links;
 pub mod listener;
 mod locked_memory;
 pub mod log_limit;
-mod memory_limit;
-pub mod mesh;
 pub mod net;
-mod peer_socket;
 pub mod probe;
-pub mod process_group;
-pub mod program_pages;
-pub mod raft_runtime;
 mod runtime;
-pub mod signal;
-mod stream;
+pub mod sockets;
 mod sys;
-pub mod tcp_client;
 pub mod tls;
-pub mod udp_server;
 mod wake_handle;
 
 // The old paths of internal modules.
 #[doc(hidden)]
-pub use self::{log_limit as seldom, tcp_client as reach, udp_server as desk};
+pub use self::{
+    executor::mesh, executor::raft_runtime, executor::signal, host::allocator, host::cpu_quotas,
+    host::cpu_wait, host::interfaces, host::process_group, host::program_pages,
+    log_limit as seldom, sockets::datagrams, sockets::tcp_client, sockets::udp_server,
+    tcp_client as reach, udp_server as desk,
+};

@@ -91,3 +91,12 @@ fn an_old_path_names_the_same_type_as_the_current_one() {
         TypeId::of::<rollcall_core::model::names::DataInfoId>()
     );
 }
+use rollcall_admin::{
+    audit as _, catalog as _, config_checks as _, dns_names as _, history as _, overrides as _,
+    settings as _,
+};
+use rollcall_io::{
+    allocator as _, cpu_quotas as _, cpu_wait as _, datagrams as _, interfaces as _, mesh as _,
+    process_group as _, program_pages as _, raft_runtime as _, signal as _, tcp_client as _,
+    udp_server as _,
+};

@@ -70,22 +70,12 @@ const BELOW_ADMIN_SERVER: &[&str] = &[
     "AdminNode",
     "ProposalError",
     "ProposalOutcome",
-    "audit",
-    "catalog",
-    "config_checks",
-    "copies",
-    "dns_names",
-    "gather",
-    "history",
     "late_peers",
     "node",
-    "overrides",
+    "operations",
     "peer_query",
-    "peers",
+    "queries",
     "readiness",
-    "scan",
-    "settings",
-    "survey",
 ];
 /// The files in which the control executor serves the requests of clients.
 const CLIENT_HANDLERS: [&str; 4] = [
@@ -141,9 +131,9 @@ fn clients_do_not_depend_on_the_admin_server() {
 #[test]
 fn an_import_of_the_admin_server_is_found_also_through_the_crate_root() {
     for (path, text, faults) in [
-        ("roles/admin/src/scan/a.rs", "use super::b; use crate::{api::c, node, Role};", 2),
+        ("roles/admin/src/queries/a.rs", "use super::b; use crate::{api::c, node, Role};", 2),
         ("roles/admin/src/api.rs", "use crate::auth;", 0),
-        (CLIENT_HANDLERS[0], "use rollcall_admin::{console, settings};", 1),
+        (CLIENT_HANDLERS[0], "use rollcall_admin::{console, operations::settings};", 1),
         (CLIENT_HANDLERS[0], "use rollcall_admin as admin;", 1),
     ] {
         let source = Source { path: path.to_owned(), text: text.to_owned() };

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use rollcall_io::executor::WakeHandle;
-use rollcall_io::udp_server::UdpServer;
+use rollcall_io::sockets::udp_server::UdpServer;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 
 use rollcall_io::executor::WakeHandle;
-use rollcall_io::udp_server::UdpServer;
+use rollcall_io::sockets::udp_server::UdpServer;
 use rustix::event::{PollFd, PollFlags, poll};
 
 /// Serves until the process is killed.

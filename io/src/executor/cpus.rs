@@ -1,6 +1,6 @@
 //! The CPUs this process may use, from its affinity mask and its cgroup quotas.
 
-use crate::cpu_quotas::CpuQuotaReader;
+use crate::host::cpu_quotas::CpuQuotaReader;
 use crate::sys;
 
 /// The CPUs that a process may use.

@@ -17,7 +17,7 @@ use super::{HandoffChannel, HttpRefusal, HttpServerState, HttpService, connectio
 use crate::executor::rt::{sleep, spawn};
 use crate::listener::{ListenError, RefusedPort, bind_all, bind_exclusive};
 use crate::runtime::{self, TcpStream};
-use crate::stream::canonical;
+use crate::sockets::stream::canonical;
 use crate::tls::PortTls;
 
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -27,11 +27,12 @@ use super::timeouts::{Ending, TimeoutWatch};
 use super::transport::{
     ConnectionOrigin, HttpPhase, HttpStream, HttpTransport, PeerKind, is_abandoned,
 };
-use super::{Http2Connection, HttpLimits, HttpRefusal, HttpResponse, HttpService};
-use super::{proxied, streaming};
+use super::{
+    Http2Connection, HttpLimits, HttpRefusal, HttpResponse, HttpService, proxied, streaming,
+};
 use crate::net::exchange_keys;
 use crate::runtime::{TcpStream, Timer};
-use crate::stream::{duplicate_socket, shut_down};
+use crate::sockets::stream::{duplicate_socket, shut_down};
 use crate::tls::{FIRST_BYTE, PeerCertificate, PortTls};
 
 const LINGER: Duration = Duration::from_millis(500);

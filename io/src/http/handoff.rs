@@ -28,7 +28,7 @@ use super::{HttpRefusal, RequestHead};
 use crate::executor::Mailbox;
 use crate::executor::rt::sleep;
 use crate::runtime;
-use crate::stream::duplicate_socket;
+use crate::sockets::stream::duplicate_socket;
 
 /// One end of a handoff channel. Clones refer to the same end, and one server receives from it.
 #[derive(Clone, Debug)]

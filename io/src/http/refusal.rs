@@ -9,7 +9,7 @@ use socket2::SockRef;
 
 use super::{HttpBody, HttpResponse, head};
 use crate::runtime::TcpStream;
-use crate::stream::shut_down;
+use crate::sockets::stream::shut_down;
 
 /// Why the server refused a request or closed a connection.
 #[derive(Debug)]

@@ -27,7 +27,7 @@ use super::long_target::LongTarget;
 use super::refusal::Cutoff;
 use super::{HttpLimits, Urgency, traffic};
 use crate::runtime::TcpStream;
-use crate::stream::shut_down;
+use crate::sockets::stream::shut_down;
 use crate::sys;
 use crate::tls::{PeerCertificate, PortTls};
 

@@ -21,9 +21,9 @@ use super::local::LinkEndpoint;
 use super::relay;
 use crate::clock::Clock;
 use crate::executor::rt;
-use crate::peer_socket::PeerSocket;
 use crate::runtime;
-use crate::stream::canonical;
+use crate::sockets::peer_socket::PeerSocket;
+use crate::sockets::stream::canonical;
 
 /// The listening side of a node. It stays open until the process ends.
 #[derive(Debug)]

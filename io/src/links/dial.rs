@@ -29,9 +29,9 @@ use super::{Links, cluster_id, relay};
 use crate::clock::Clock;
 use crate::executor::rt;
 use crate::host::random;
-use crate::peer_socket::PeerSocket;
 use crate::runtime::{TcpStream, Timer};
-use crate::tcp_client;
+use crate::sockets::peer_socket::PeerSocket;
+use crate::sockets::tcp_client;
 
 /// Maintains the link to one address.
 pub(super) struct Dialer {

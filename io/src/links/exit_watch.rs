@@ -23,7 +23,7 @@ use super::local::LinkEndpoint;
 use super::table::LinkInfo;
 use crate::clock::Clock;
 use crate::executor::rt;
-use crate::peer_socket::PeerSocket;
+use crate::sockets::peer_socket::PeerSocket;
 
 /// The first link protocol whose nodes accept an exit watch.
 const EXIT_WATCH_PROTOCOL: u8 = 11;

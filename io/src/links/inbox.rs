@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use rollcall_cluster::link::Peer;
 
 use crate::executor::Mailbox;
-use crate::peer_socket::DetachedSocket;
+use crate::sockets::peer_socket::DetachedSocket;
 
 /// A link whose handshake is done.
 #[derive(Debug)]

@@ -25,7 +25,7 @@ use super::table::{Direction, LinkInfo, LinkRejected, LinkTableEntry};
 use super::{LinkService, LinksState};
 use crate::clock::Clock;
 use crate::executor::rt;
-use crate::peer_socket::PeerSocket;
+use crate::sockets::peer_socket::PeerSocket;
 
 type ReplySender = oneshot::Sender<Result<Vec<u8>, LinkRequestError>>;
 

@@ -25,7 +25,7 @@ use super::local::LinkEndpoint;
 use super::table::{Direction, LinkInfo};
 use crate::executor::rt;
 use crate::host::random;
-use crate::peer_socket::PeerSocket;
+use crate::sockets::peer_socket::PeerSocket;
 
 /// Allows time for the relay's own connection attempt and for the handshake.
 pub(super) const ATTEMPT_TIMEOUT: Duration =

@@ -11,7 +11,7 @@ use rollcall_cluster::limits;
 use super::errors::LinkEnd;
 use super::link::{LinkDriver, NodeLink};
 use crate::executor::rt;
-use crate::peer_socket::PeerSocket;
+use crate::sockets::peer_socket::PeerSocket;
 
 /// What the two tasks share.
 struct LinkTasks {

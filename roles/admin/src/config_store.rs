@@ -27,8 +27,8 @@ use rollcall_meta_core::{MetaRefusal, namespaces};
 
 use super::auth::config_store_rights::ConfigRights;
 use super::node::AdminNode;
-use crate::config_checks::with_base;
 use crate::node::{LargeResponsePermit, split_refusal};
+use crate::operations::config_checks::with_base;
 use record::ConfigRecord;
 
 /// How the error for an entry that does not exist begins.

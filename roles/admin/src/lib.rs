@@ -5,38 +5,28 @@
 //! the handlers query the cores through [`AdminNode`] and aggregate the results.
 //!
 //! `server` finds a request in its route table, authorizes it with `auth`, and calls a handler in
-//! `api` or `console`. `survey` runs the cluster-wide queries that the API and the console share.
+//! `api` or `console`.
 //!
 //! The reads and changes themselves lie below the server and never import it, because clients need
-//! them too: `catalog`, `config_checks`, `dns_names`, `overrides`, `history`, `scan` and `settings`.
+//! them too: [`operations`], and the cluster-wide `queries` that they are built on.
 //!
 //! This crate is internal to the `rollcall` binary and may change in any release.
 //! It may use the `core` crates, `rollcall-io`, `rollcall-base` and `rollcall-raft`.
 #![forbid(unsafe_code)]
 
 pub mod api;
-pub mod audit;
 mod auth;
-pub mod catalog;
-pub mod config_checks;
 pub mod config_store;
 pub mod console;
-mod copies;
-pub mod dns_names;
 mod faults;
-mod gather;
-pub mod history;
 mod late_peers;
 pub mod metrics;
 mod node;
-pub mod overrides;
+pub mod operations;
 mod peer_query;
-mod peers;
+mod queries;
 mod readiness;
-mod scan;
 mod server;
-pub mod settings;
-mod survey;
 
 #[cfg(test)]
 mod fake;
@@ -56,9 +46,9 @@ pub use server::AdminServer;
 
 pub use api::centers::configure as configure_center;
 pub use api::nacos::moves::redirects;
-pub use audit::audit_change;
-pub use dns_names::resolve as services_named;
-pub use gather::counts;
+pub use operations::audit::audit_change;
+pub use operations::dns_names::resolve as services_named;
+pub use queries::gather::counts;
 pub use readiness::readiness;
 pub use server::routes::is_nacos_admin_path;
 
@@ -72,7 +62,11 @@ pub use rollcall_base::admin_api::{
     },
 };
 #[doc(hidden)]
-pub use {config_store as configs, node::ConfigStoreFacts as ConfigFacts};
+pub use {
+    config_store as configs, node::ConfigStoreFacts as ConfigFacts, operations::audit,
+    operations::catalog, operations::config_checks, operations::dns_names, operations::history,
+    operations::overrides, operations::settings,
+};
 
 /// The SOFARegistry server that an HTTP port stands in for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -23,6 +23,7 @@ use rollcall_io::http::{
 };
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
+use super::Role;
 use super::api::{self, ApiCall};
 use super::auth;
 use super::auth::access::{self, AdminGrant};
@@ -32,7 +33,8 @@ use super::auth::tickets::Tickets;
 use super::console::{self, RecentHistory};
 use super::metrics::{self, ResponseCounts};
 use super::node::{AdminNode, NodePhase};
-use super::{Role, gather, history};
+use crate::operations::history;
+use crate::queries::gather;
 use routes::RouteMatch;
 
 /// The state shared by all admin ports of a node.

@@ -52,7 +52,7 @@ impl<'a> ImportJob<'a> {
     /// The first signal lets the tasks finish their writes and save the ledger. The second ends the command.
     pub(super) fn stop_on_signal(&self) -> Fallible {
         let is_stopping = Arc::clone(&self.is_stopping);
-        let caught = rollcall_io::signal::on_stop(move || {
+        let caught = rollcall_io::executor::signal::on_stop(move || {
             if is_stopping.swap(true, Ordering::SeqCst) {
                 std::process::exit(Exit::Damaged as i32);
             }

@@ -18,7 +18,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rollcall_admin::{LargeResponsePermit, LatePeers, NodeFacts, NodePhase, overrides};
+use rollcall_admin::operations::overrides;
+use rollcall_admin::{LargeResponsePermit, LatePeers, NodeFacts, NodePhase};
 use rollcall_base::config::Config;
 use rollcall_base::log;
 use rollcall_base::messages::ToControl;
@@ -29,9 +30,9 @@ use rollcall_core::limits;
 use rollcall_core::query::Query;
 use rollcall_core::worker::{CoreReport, ToCore};
 use rollcall_io::clock::Clock;
-use rollcall_io::cpu_wait::CpuWaitMeter;
+use rollcall_io::executor::signal::{Signals, StopRequest};
 use rollcall_io::executor::{Wakeup, rt};
-use rollcall_io::signal::{Signals, StopRequest};
+use rollcall_io::host::cpu_wait::CpuWaitMeter;
 use rollcall_meta_core::auth::LoginLink;
 use rollcall_meta_core::membership::{Event, Problem};
 use rollcall_meta_core::stop::{StopProgress, StopSequence, StopStage};
@@ -302,7 +303,7 @@ impl Control {
         if self.phase.get() == NodePhase::Serving {
             tracing::info!(target: "rollcall::node", "ready");
             systemd::ready("serving");
-            rollcall_io::program_pages::release();
+            rollcall_io::host::program_pages::release();
         }
     }
 

@@ -12,7 +12,7 @@ use rollcall_admin::QueryError;
 use rollcall_base::messages::{ControlResponse, MeshMessage, ToControl};
 use rollcall_core::worker::{CoreReport, Ticket, ToCore};
 use rollcall_io::clock::Clock;
-use rollcall_io::mesh::{Mesh, MeshAddress};
+use rollcall_io::executor::mesh::{Mesh, MeshAddress};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::CoreId;
 

@@ -27,9 +27,8 @@ mod time_scale;
 
 use rollcall_base::config::Config;
 use rollcall_base::process::release::Release;
-use rollcall_io::allocator::SmallPages;
-use rollcall_io::executor::{self, WakeHandle};
-use rollcall_io::signal;
+use rollcall_io::executor::{self, WakeHandle, signal};
+use rollcall_io::host::allocator::SmallPages;
 use tikv_jemallocator::Jemalloc;
 
 pub use error::StartError;

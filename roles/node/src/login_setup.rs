@@ -7,7 +7,8 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_admin::{AdminNode, settings};
+use rollcall_admin::AdminNode;
+use rollcall_admin::operations::settings;
 use rollcall_base::auth::keys;
 use rollcall_base::auth::passwords::hash_password;
 use rollcall_base::config::{Config, LOGIN_ADVICE};

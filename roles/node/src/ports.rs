@@ -13,7 +13,7 @@ use rollcall_core::limits;
 use rollcall_io::host::memory_bytes;
 use rollcall_io::http::{HandoffChannel, HttpCapacity, HttpLimits, HttpListener};
 use rollcall_io::listener::{self, BoundPort, ListenError};
-use rollcall_io::udp_server::UdpServerSockets;
+use rollcall_io::sockets::udp_server::UdpServerSockets;
 use rollcall_session::apis::{ApiListeners, HttpSources};
 
 /// How many system-assigned ports are tried if the port is taken on the second loopback address.

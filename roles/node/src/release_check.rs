@@ -15,10 +15,10 @@ use rollcall_base::config::Config;
 use rollcall_base::tls::NodeTls;
 use rollcall_cluster::link::{Advertised, NodeIdentity, OlderCluster, ProtocolRange};
 use rollcall_io::executor::rt;
+use rollcall_io::executor::signal::Signals;
 use rollcall_io::file::{DataDirectory, LockError, replace};
 use rollcall_io::host::random;
 use rollcall_io::links::{LinkEndpoint, identify_peers};
-use rollcall_io::signal::Signals;
 use rollcall_protocol::model::names::NodeId;
 use rollcall_raft::raft::{RaftFile, last_state};
 

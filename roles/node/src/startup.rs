@@ -9,10 +9,9 @@ use rollcall_base::config::Config;
 use rollcall_base::data::history::HistoryStore;
 use rollcall_base::host;
 use rollcall_base::messages::MeshMessage;
-use rollcall_io::executor::{self, CoreAssignment, RunningCore, WakeHandle};
+use rollcall_io::executor::mesh::{self, Mesh};
+use rollcall_io::executor::{self, CoreAssignment, RunningCore, WakeHandle, signal};
 use rollcall_io::http::HttpListener;
-use rollcall_io::mesh::{self, Mesh};
-use rollcall_io::signal;
 
 use crate::core_plan::{CorePlan, assign_cores};
 use crate::cores::start_cores;

@@ -21,7 +21,7 @@ use rollcall_core::gateway::{Caller, Grant, Protocol};
 use rollcall_core::virtual_connections::ClientKind;
 use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::{WakeHandle, rt};
-use rollcall_io::udp_server::{
+use rollcall_io::sockets::udp_server::{
     RequestSource, TcpEndpoints, TcpFallback, TcpRequestHandler, UdpServer, UdpServerSockets,
 };
 use rollcall_meta_core::MetaState;

@@ -26,7 +26,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::host::random;
 use rollcall_io::log_limit::LogLimiter;
-use rollcall_io::tcp_client::OutboundConnection;
+use rollcall_io::sockets::tcp_client::OutboundConnection;
 use rollcall_io::tls::TlsClientFiles;
 use rollcall_meta_core::centers::{Center, is_discovery, uses_tls};
 use rollcall_protocol::bolt::{self, Decoded};

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::config::Config;
 use rollcall_base::output::Output;
-use rollcall_io::signal;
+use rollcall_io::executor::signal;
 
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::Flags;

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use rollcall_base::admin_client::Error as StatusError;
-use rollcall_io::signal;
+use rollcall_io::executor::signal;
 
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;

@@ -10,7 +10,7 @@ use super::SocketHandle;
 use crate::links::errors::LinkEnd;
 use crate::links::link::NodeLink;
 use crate::net::InFlightSend;
-use crate::peer_socket::{decrypt, encrypt};
+use crate::sockets::peer_socket::{decrypt, encrypt};
 
 /// One link on the transport.
 pub(super) struct LinkConnection {

@@ -7,7 +7,7 @@ use rollcall_meta_core::MetaState;
 use rollcall_meta_core::address_lists::AddressList;
 
 use crate::node::AdminNode;
-use crate::settings;
+use crate::operations::settings;
 
 /// Applies `change` to the list, again if another change came first. Writes nothing if the list
 /// stays the same.

@@ -23,11 +23,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApiCall, chunked, keys, meta, openness};
 use crate::auth::audit::with_detail;
-use crate::config_checks::warnings;
 use crate::config_store::import::audit_detail;
 use crate::config_store::record::{self, ConfigRecord};
 use crate::node::AdminNode;
-use crate::settings;
+use crate::operations::config_checks::warnings;
+use crate::operations::settings;
 
 /// All operator settings. Switches, the blacklist and the replica count are stored as values.
 #[derive(Default, Deserialize)]

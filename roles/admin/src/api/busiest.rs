@@ -12,9 +12,9 @@ use rollcall_protocol::model::version::DatumVersion;
 use super::ApiCall;
 use crate::node::AdminNode;
 use crate::peer_query::Survey;
-use crate::peers::peer_queries;
-use crate::survey::busiest::{local_busiest, local_subscriber_counts, merge_busiest};
-use crate::survey::survey_cluster;
+use crate::queries::peers::peer_queries;
+use crate::queries::survey::busiest::{local_busiest, local_subscriber_counts, merge_busiest};
+use crate::queries::survey::survey_cluster;
 
 peer_queries! {
     Busiest(named: String) -> json(Vec<BusyRow>) = Console(Survey::Busiest(named));

@@ -16,7 +16,7 @@ use rollcall_meta_core::centers::Center;
 
 use super::{ApiCall, meta};
 use crate::node::{AdminNode, ProposalError};
-use crate::settings;
+use crate::operations::settings;
 
 /// The delay before a failed proposal of a configured data center is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);

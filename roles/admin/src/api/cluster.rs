@@ -22,9 +22,10 @@ use rollcall_raft::raft::RaftStatus;
 use super::{ApiCall, meta, voter_list};
 use crate::faults::{self, HealthInputs, NodeLine};
 use crate::node::{AdminNode, ClusterFacts, NodeFacts, SlotFacts, split_refusal};
+use crate::operations::settings;
+use crate::queries::gather;
+use crate::queries::survey::pressure::ClusterPressure;
 use crate::readiness::unready_reason;
-use crate::survey::pressure::ClusterPressure;
-use crate::{gather, settings};
 
 /// `/api/cluster`: the nodes, the leader, and the counts of each node that responds.
 pub(crate) async fn show(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {

@@ -27,15 +27,15 @@ use serde::{Deserialize, Serialize};
 use super::ApiCall;
 use super::chunked::{self, TimerPacing};
 use crate::auth::audit::with_detail;
-use crate::config_checks::warnings;
 use crate::config_store::export::ExportSelection;
 use crate::config_store::import::{self, CheckedImport, Consent};
 use crate::config_store::record::{self, ConfigRecord};
 use crate::config_store::search::ConfigSearch;
 use crate::config_store::{self, ConfigEdit, ConfigEditor, content};
 use crate::node::AdminNode;
-use crate::settings;
-use crate::survey::listeners::cluster_listeners;
+use crate::operations::config_checks::warnings;
+use crate::operations::settings;
+use crate::queries::survey::listeners::cluster_listeners;
 
 const KEY_PARAMETERS: [&str; 3] = ["namespace", "group", "dataId"];
 /// The command that marks its writes in the history, with the parameter `via`.

@@ -20,9 +20,9 @@ use serde_json::{Value, json};
 use super::rows::RowResponse;
 use super::session::text_line;
 use super::{ApiCall, format, json as shape};
-use crate::gather;
 use crate::node::{AdminNode, QueryError, label};
-use crate::peers::{ask, peer_queries};
+use crate::queries::gather;
+use crate::queries::peers::{ask, peer_queries};
 
 peer_queries! {
     DatumJson(id: DataInfoId) -> json(Value) = Datum(id);

@@ -17,8 +17,8 @@ use rollcall_io::host;
 use rollcall_io::http::{HttpRequest, HttpResponse};
 
 use super::ApiCall;
-use crate::gather;
 use crate::node::{AdminNode, DiscoveryPreference, NodeFacts, NodePhase};
+use crate::queries::gather;
 
 /// A session server in a discovery response.
 #[derive(Debug, PartialEq, Eq)]

@@ -14,9 +14,10 @@ use rollcall_base::http::reply::{CommonResponse, json_with, text};
 use rollcall_io::http::HttpResponse;
 
 use super::ApiCall;
+use crate::Role;
 use crate::node::{AdminNode, ClusterFacts, NodeFacts, NodePhase};
+use crate::queries::gather;
 use crate::readiness::unready_reason;
-use crate::{Role, gather};
 
 /// `/health/check`: 200 or 500 with the component states that SOFARegistry monitoring parses, and
 /// the reasons if the node is unready or degraded. 404 if the node does not have the role.

@@ -4,8 +4,8 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_io::http::HttpResponse;
 
 use super::ApiCall;
-use crate::history;
 use crate::node::AdminNode;
+use crate::operations::history;
 
 /// `/api/history`.
 pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {

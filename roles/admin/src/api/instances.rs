@@ -16,7 +16,7 @@ use rollcall_protocol::refusal::RefusalKind;
 
 use super::ApiCall;
 use crate::node::AdminNode;
-use crate::overrides;
+use crate::operations::overrides;
 
 /// What to do with the override of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

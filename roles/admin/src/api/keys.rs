@@ -23,7 +23,8 @@ use serde_json::json;
 
 use super::{ApiCall, centers, meta, openness};
 use crate::node::AdminNode;
-use crate::{gather, settings};
+use crate::operations::settings;
+use crate::queries::gather;
 
 /// Whether a request changes a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use rollcall_io::http::HttpResponse;
 use super::{ApiCall, cluster};
 use crate::node::{AdminNode, label};
 use crate::peer_query::Survey;
-use crate::peers::{ask, peer_queries};
-use crate::survey::load::local_load;
+use crate::queries::peers::{ask, peer_queries};
+use crate::queries::survey::load::local_load;
 
 peer_queries! {
     // Another release has other counters, which decoding would lose.

@@ -22,8 +22,8 @@ use serde_json::{Map, Value, json};
 
 use super::rows::RowResponse;
 use super::{ApiCall, discovery};
-use crate::gather;
 use crate::node::{AdminNode, QueryError};
+use crate::queries::gather;
 
 pub(crate) use moves::move_clients;
 use registrations::ClientNames;

@@ -17,7 +17,7 @@ use rollcall_protocol::model::names::DataInfoId;
 use serde_json::Value;
 
 use crate::node::{AdminNode, split_refusal};
-use crate::survey::cut_offs::CutOffs;
+use crate::queries::survey::cut_offs::CutOffs;
 
 /// The number of warnings for one change.
 const WARNINGS_MAX: usize = 20;

@@ -11,8 +11,9 @@ use serde_json::to_vec;
 use super::session_nodes::{self, ClientServices};
 use super::{data, nacos, nodes, session, voter_list};
 use crate::node::AdminNode;
+use crate::operations::{catalog, dns_names, history, overrides};
 use crate::peer_query::{AdminPeerQuery, HistoryQuery, OperatorQuery, Survey};
-use crate::{catalog, dns_names, history, overrides, survey};
+use crate::queries::survey;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

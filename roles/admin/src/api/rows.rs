@@ -12,8 +12,8 @@ use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
 use rollcall_protocol::machine::Instant;
 use serde::Serialize;
 
-use crate::gather::{PagedRow, deadline, for_each, large_response_busy, too_slow};
 use crate::node::{AdminNode, QueryError};
+use crate::queries::gather::{PagedRow, deadline, for_each, large_response_busy, too_slow};
 
 /// A [`JsonStream`], with the node that supplies its rows and the form in which they are shown.
 pub(super) struct RowResponse {

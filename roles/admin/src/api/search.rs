@@ -22,9 +22,9 @@ use super::rows::RowResponse;
 use super::{ApiCall, json as shape};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{RowFilter, ScanTable};
-use crate::scan::registration::text_bytes;
-use crate::scan::{ClusterScan, ResultBudget, ScanRow, search_rows};
-use crate::survey::listing::{ServiceListing, ServiceSearch};
+use crate::queries::scan::registration::text_bytes;
+use crate::queries::scan::{ClusterScan, ResultBudget, ScanRow, search_rows};
+use crate::queries::survey::listing::{ServiceListing, ServiceSearch};
 
 /// `/api/services?service=&named=&instanceId=&group=&address=&sort=`.
 pub(crate) async fn services(

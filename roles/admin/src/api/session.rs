@@ -25,9 +25,10 @@ use super::rows::RowResponse;
 use super::session_nodes::Reach;
 use super::{ApiCall, discovery, format, json as shape, nodes};
 use crate::node::{AdminNode, QueryError, label};
+use crate::operations::overrides;
 use crate::peer_query::RegistrationKinds;
-use crate::peers::{ask_all, peer_queries};
-use crate::{gather, overrides};
+use crate::queries::gather;
+use crate::queries::peers::{ask_all, peer_queries};
 
 peer_queries! {
     Registered(kinds: RegistrationKinds, id: DataInfoId) -> json(Value) = Registrations(kinds, id);

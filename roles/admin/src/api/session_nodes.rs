@@ -18,10 +18,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
 use super::{ApiCall, format, nodes};
+use crate::Role;
 use crate::node::{AdminNode, QueryError, label};
 use crate::peer_query::OperatorQuery;
-use crate::peers::{ask_all, peer_queries};
-use crate::{Role, gather};
+use crate::queries::gather;
+use crate::queries::peers::{ask_all, peer_queries};
 
 peer_queries! {
     Execute(command: AdminCommand) -> json(u64) = Operator(OperatorQuery::Execute(command));

@@ -8,7 +8,7 @@ use rollcall_protocol::nacos::ref_time::TimeScale;
 
 use super::ApiCall;
 use crate::node::AdminNode;
-use crate::settings;
+use crate::operations::settings;
 
 /// `GET /api/nacos/last-ref-time`.
 pub(crate) async fn show(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::faults;
 use crate::node::{AdminNode, ClusterFacts};
 use crate::peer_query::OperatorQuery;
-use crate::peers::{ask, peer_queries};
+use crate::queries::peers::{ask, peer_queries};
 
 peer_queries! {
     Voters -> json(Vec<Voter>) = Operator(OperatorQuery::Voters);

@@ -19,7 +19,7 @@ use serde_json::Value;
 use super::access::AdminGrant;
 use super::route_policy::RoutePolicy;
 use crate::Role;
-use crate::audit::{AuditRecord, remember, truncated};
+use crate::operations::audit::{AuditRecord, remember, truncated};
 
 /// The number of lines per denial reason in each `REFUSAL_LOG_PERIOD`.
 const REFUSAL_LOG_LINES: u32 = 30;
@@ -224,7 +224,7 @@ fn format_params(params: &Params) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::audit::PARAMS_BYTES_MAX;
+    use crate::operations::audit::PARAMS_BYTES_MAX;
 
     #[test]
     fn parameters_are_shown_and_stored_values_are_not() {

@@ -14,10 +14,10 @@ use rollcall_protocol::model::listeners::GrayListeners;
 use rollcall_protocol::model::names::Name;
 
 use super::{CHANGED, ConfigEditor, condition, find, find_version, invalid};
-use crate::config_checks::warnings;
 use crate::node::AdminNode;
-use crate::settings;
-use crate::survey::listeners::cluster_listeners;
+use crate::operations::config_checks::warnings;
+use crate::operations::settings;
+use crate::queries::survey::listeners::cluster_listeners;
 
 pub use rollcall_base::admin_api::config_store::{GrayStatus, GraySummary};
 pub use rollcall_meta_core::config_store::address_list;

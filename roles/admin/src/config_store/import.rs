@@ -16,7 +16,7 @@ use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 use super::{ConfigEditor, invalid};
 use crate::auth::config_store_rights::ConfigRights;
 use crate::node::AdminNode;
-use crate::settings;
+use crate::operations::settings;
 use writer::ImportWriter;
 
 pub use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};

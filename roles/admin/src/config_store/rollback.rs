@@ -14,7 +14,7 @@ use super::versions::{self, LoadedVersion};
 use super::{ConfigEditor, condition, find_version, gray};
 use crate::auth::config_store_rights::ConfigRights;
 use crate::node::{AdminNode, LargeResponsePermit};
-use crate::settings;
+use crate::operations::settings;
 
 /// A request to roll an entry back.
 pub(crate) struct Rollback {

@@ -11,8 +11,8 @@ use rollcall_io::http::HttpResponse;
 
 use super::{PageContext, RenderedPage, figures, instances, message_page, parts, redirect};
 use crate::peer_query::ConnectionFilter;
-use crate::survey::connections::local_connections;
-use crate::survey::{ConnectionsQuery, survey_cluster};
+use crate::queries::survey::connections::local_connections;
+use crate::queries::survey::{ConnectionsQuery, survey_cluster};
 
 /// An admin action that the console offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -28,10 +28,10 @@ use super::{
     PageContext, account_menu, figures, html_response, layout, link, parts, paths, redirect,
 };
 use crate::api::ApiCall;
-use crate::config_checks::{background, warnings};
 use crate::config_store;
 use crate::config_store::search::ConfigSearch;
 use crate::node::AdminNode;
+use crate::operations::config_checks::{background, warnings};
 
 /// The title of all these pages.
 pub(super) const TITLE: &str = "Configuration";

@@ -12,8 +12,8 @@ use rollcall_meta_core::RegistrationSide;
 use super::actions::ConsoleAction;
 use super::{PageContext, figures, link, parts};
 use crate::peer_query::{ConnectionFilter, TextMatch};
-use crate::survey::connections::local_connections;
-use crate::survey::{ConnectionsQuery, FirstRows, survey_cluster};
+use crate::queries::survey::connections::local_connections;
+use crate::queries::survey::{ConnectionsQuery, FirstRows, survey_cluster};
 
 /// The client protocols and their display names.
 const PROTOCOLS: [(&str, &str); 5] = [

@@ -15,8 +15,8 @@ use rollcall_protocol::model::names::NodeId;
 
 use super::figures;
 use crate::faults;
-use crate::gather::stats;
 use crate::node::{AdminNode, ClusterFacts, NodePhase, label};
+use crate::queries::gather::stats;
 
 /// The recent history. Each queue is bounded and drops its oldest entry first.
 #[derive(Default)]

@@ -14,7 +14,7 @@ use super::paging::List;
 use super::paths::{INSTANCE, LIFT, OFFLINE};
 use super::{PageContext, link, parts};
 use crate::api::instances as api;
-use crate::overrides::instances_of;
+use crate::operations::overrides::instances_of;
 
 pub(super) use table::section;
 

@@ -16,7 +16,7 @@ use super::actions::ConsoleAction;
 use super::paging::List;
 use super::parts::{self, pane};
 use super::{PageContext, figures, instances, link};
-use crate::audit::recent_changes;
+use crate::operations::audit::recent_changes;
 
 /// The number of characters shown of a stored value.
 const VALUE_CHARS_MAX: usize = 2_000;

@@ -11,9 +11,9 @@ use rollcall_protocol::model::names::NodeId;
 use super::history::{LoadSample, sum};
 use super::{PageContext, cluster, figures, parts, paths, plot};
 use crate::faults::{self, HealthInputs};
-use crate::gather::{member_counts, stats};
 use crate::node::{ClusterFacts, NodeFacts, NodePhase};
-use crate::survey::pressure::ClusterPressure;
+use crate::queries::gather::{member_counts, stats};
+use crate::queries::survey::pressure::ClusterPressure;
 
 /// Selects the latency histogram of one stage.
 pub(crate) type StageHistogram = fn(&Stats) -> &Histogram;

@@ -10,7 +10,7 @@ use rollcall_protocol::model::names::DataInfoId;
 use super::namespaces::Namespace;
 use super::paging::List;
 use super::{PageContext, figures, instances, link, parts, services, timeline};
-use crate::survey::service::{ClusterService, Registrant};
+use crate::queries::survey::service::{ClusterService, Registrant};
 
 /// `/console/service?id=&instances=&state=&offset=`.
 pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {

@@ -10,8 +10,8 @@ use super::choice::{Choice, choice};
 use super::namespaces::Namespace;
 use super::paging::List;
 use super::{PageContext, figures, parts};
-use crate::survey::health::HealthFilter;
-use crate::survey::listing::{
+use crate::queries::survey::health::HealthFilter;
+use crate::queries::survey::listing::{
     FoundService, ServiceListing, ServiceOrder, ServiceSearch, count_instances,
 };
 

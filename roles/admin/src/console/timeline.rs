@@ -11,7 +11,7 @@ use rollcall_protocol::model::names::DataInfoId;
 
 use super::namespaces::Namespace;
 use super::{PageContext, figures, link, parts};
-use crate::history::{self, node_name};
+use crate::operations::history::{self, node_name};
 use cursor::HistoryCursor;
 
 pub(super) const PATH: &str = "/console/history";

@@ -5,7 +5,7 @@
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
-use rollcall_io::interfaces::all_addresses;
+use rollcall_io::host::interfaces::all_addresses;
 
 use super::Config;
 use super::advertise::Advertise;

@@ -20,8 +20,9 @@ use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
 use rollcall_core::worker::ToCore;
 use rollcall_core::worker::client_move::ClientMove;
 use rollcall_io::clock::Clock;
+use rollcall_io::executor;
+use rollcall_io::host::interfaces;
 use rollcall_io::links::LinkEndpoint;
-use rollcall_io::{executor, interfaces};
 use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
 };

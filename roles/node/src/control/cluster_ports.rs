@@ -8,7 +8,8 @@ use rollcall_core::gateway::probes::{ClusterPorts, NodePorts};
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_io::{interfaces, tcp_client};
+use rollcall_io::host::interfaces;
+use rollcall_io::sockets::tcp_client;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::NodeId;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use rollcall_admin::audit::audit_change;
-use rollcall_admin::config_checks::{warnings, with_base};
+use rollcall_admin::operations::audit::audit_change;
+use rollcall_admin::operations::config_checks::{warnings, with_base};
 use rollcall_admin::{AdminNode, ProposalError, ProposalOutcome};
 use rollcall_base::messages::ClientConfigWrite;
 use rollcall_core::gateway::Caller;

@@ -3,7 +3,8 @@
 
 use std::rc::Rc;
 
-use rollcall_admin::{AdminNode, catalog, dns_names, history, overrides, readiness, settings};
+use rollcall_admin::operations::{catalog, dns_names, history, overrides, settings};
+use rollcall_admin::{AdminNode, readiness};
 use rollcall_base::messages::{ControlRequest, ControlResponse, OverrideRequest};
 
 use super::Control;

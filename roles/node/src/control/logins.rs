@@ -4,7 +4,8 @@
 
 use std::convert::Infallible;
 
-use rollcall_admin::{AdminNode, settings};
+use rollcall_admin::AdminNode;
+use rollcall_admin::operations::settings;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_core::limits;
 use rollcall_meta_core::auth::{AccessKey, LoginLink};

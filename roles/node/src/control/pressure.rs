@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rollcall_cluster::admission::connections::Admission;
 use rollcall_cluster::load::LoadSigns;
 use rollcall_cluster::pressure::{NodePressure, PressureTracker};
-use rollcall_io::cpu_quotas::CpuQuotaReader;
+use rollcall_io::host::cpu_quotas::CpuQuotaReader;
 use rollcall_io::http::HttpCapacity;
 use rollcall_protocol::machine::Instant;
 

@@ -2,8 +2,8 @@
 
 use std::cell::{Cell, RefCell, RefMut};
 
-use rollcall_admin::audit::audit_change;
-use rollcall_admin::{overrides, settings};
+use rollcall_admin::operations::audit::audit_change;
+use rollcall_admin::operations::{overrides, settings};
 use rollcall_base::messages::StoreRequest;
 use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter};
 use rollcall_meta_core::auth::AccessKey;

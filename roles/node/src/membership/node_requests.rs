@@ -16,7 +16,7 @@ use rollcall_core::limits;
 use rollcall_core::query::CoreCounts;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_io::interfaces;
+use rollcall_io::host::interfaces;
 use rollcall_meta_core::consensus::{LogIndex, NotCommitted};
 use rollcall_protocol::model::names::{DataInfoId, NodeId};
 use rollcall_raft::database::{decode, encode};

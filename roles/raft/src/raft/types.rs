@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use openraft::{AsyncRuntime, BasicNode, Entry, SnapshotMeta, StoredMembership};
 #[cfg(not(test))]
-pub(crate) use rollcall_io::raft_runtime::ExecutorRuntime as Runtime;
+pub(crate) use rollcall_io::executor::raft_runtime::ExecutorRuntime as Runtime;
 use rollcall_meta_core::cluster::{ClusterCommand, CommandResult, EncodedState};
 
 /// The same runtime, except in simulations, which have their own clock.

@@ -12,7 +12,7 @@ use rollcall_core::limits;
 use rollcall_core::worker::ProbeEvent;
 use rollcall_io::executor::rt;
 use rollcall_io::log_limit::LogLimiter;
-use rollcall_io::tcp_client;
+use rollcall_io::sockets::tcp_client;
 use rollcall_protocol::model::names::DataInfoId;
 
 use super::Gateway;

@@ -10,7 +10,7 @@ use rollcall_core::limits;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ClientResponse;
 use rollcall_core::worker::{ClientBacklog, ClientIo};
-use rollcall_io::mesh::MeshAddress;
+use rollcall_io::executor::mesh::MeshAddress;
 use rollcall_protocol::bolt::{self, Decoded};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{ConnectId, DEFAULT_ZONE};

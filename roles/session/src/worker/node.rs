@@ -10,9 +10,9 @@ use rollcall_core::worker::{
 };
 use rollcall_core::{data, older_peers, session};
 use rollcall_io::clock::{Clock, CoreClock};
+use rollcall_io::executor::mesh::MeshAddress;
 use rollcall_io::file::DiskErrorKind;
 use rollcall_io::links::PeerMessenger;
-use rollcall_io::mesh::MeshAddress;
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::disk::DiskFailure;
 use rollcall_protocol::model::names::{CoreId, NodeId};

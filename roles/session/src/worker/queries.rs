@@ -6,7 +6,7 @@ use rollcall_core::gateway::cut_offs::{ClientAccess, KeyPlan, key_names};
 use rollcall_core::query::{ConnectionRow, PageCursor, Query, QueryResult, ResultPage};
 use rollcall_core::session::queries::TransportInfo;
 use rollcall_io::clock::Clock;
-use rollcall_io::mesh::MeshAddress;
+use rollcall_io::executor::mesh::MeshAddress;
 use rollcall_protocol::model::names::{ConnectId, CoreId};
 
 use super::CoreIo;

@@ -8,8 +8,8 @@ use std::{io, thread};
 
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::output::{report, warn};
-use rollcall_io::process_group::SignalForwarder;
-use rollcall_io::signal;
+use rollcall_io::executor::signal;
+use rollcall_io::host::process_group::SignalForwarder;
 use rollcall_protocol::nacos::PUBLIC_NAMESPACE;
 
 use super::{Nodes, RETRY_DELAY, path};

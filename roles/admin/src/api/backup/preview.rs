@@ -12,7 +12,7 @@ use rollcall_protocol::model::names::DataInfoId;
 use super::{logins, retained};
 use crate::api::{ApiCall, keys, openness};
 use crate::node::AdminNode;
-use crate::settings;
+use crate::operations::settings;
 
 pub use rollcall_base::admin_api::backup::{
     RestorePreview, SettingAction, SettingChange, SettingKind,

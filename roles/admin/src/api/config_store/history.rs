@@ -15,7 +15,7 @@ use crate::auth::audit::with_detail;
 use crate::config_store::rollback::Rollback;
 use crate::config_store::versions::{self, VersionSearch};
 use crate::node::AdminNode;
-use crate::settings;
+use crate::operations::settings;
 
 const DEFAULT_LIMIT: usize = 100;
 

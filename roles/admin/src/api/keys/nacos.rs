@@ -18,7 +18,7 @@ use super::{input, obstacle, put};
 use crate::api::{ApiCall, meta, openness};
 use crate::auth::audit::with_detail;
 use crate::node::AdminNode;
-use crate::settings;
+use crate::operations::settings;
 
 /// The length of the shortest signing key in Base64, without padding.
 const ENCODED_KEY_CHARS_MIN: usize = 43;

@@ -16,10 +16,10 @@ use serde_json::json;
 
 use super::{LOADER_FACTOR, client};
 use crate::api::ApiCall;
-use crate::gather;
 use crate::node::{AdminNode, ClusterFacts, label};
 use crate::peer_query::{BalanceQuery, PeerError};
-use crate::peers::{ask, peer_queries};
+use crate::queries::gather;
+use crate::queries::peers::{ask, peer_queries};
 
 /// Which clients to move to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use super::NacosView;
 use crate::api::rows::RowResponse;
-use crate::gather;
 use crate::node::QueryError;
+use crate::queries::gather;
 
 /// What a registration does not record about its connection.
 struct ClientName {

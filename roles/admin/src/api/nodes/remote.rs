@@ -18,7 +18,7 @@ use super::{NodeCondition, RoleNode, host_of};
 use crate::Role;
 use crate::node::{AdminNode, NodeFacts};
 use crate::peer_query::OperatorQuery;
-use crate::peers::{ask, peer_queries};
+use crate::queries::peers::{ask, peer_queries};
 
 peer_queries! {
     LookUp(role: Role) -> json(CenterNodes) = Operator(OperatorQuery::CenterNodes(role.as_str().into()));

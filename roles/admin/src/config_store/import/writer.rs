@@ -18,7 +18,7 @@ use rollcall_meta_core::config_store::{
 use super::{CheckedImport, Consent, conflict, decide};
 use crate::config_store::ConfigEditor;
 use crate::node::split_refusal;
-use crate::settings;
+use crate::operations::settings;
 
 pub(super) struct ImportWriter<'a> {
     editor: &'a ConfigEditor<'a>,

@@ -12,8 +12,8 @@ use rollcall_meta_core::config_store::{ConfigEntry, GrayRule};
 
 use self::differences::differences;
 use super::background;
-use crate::config_checks::syntax;
 use crate::config_store::record;
+use crate::operations::config_checks::syntax;
 
 /// The warnings and the differences.
 pub(super) struct Comparison {

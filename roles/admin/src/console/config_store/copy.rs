@@ -18,7 +18,7 @@ use crate::api::ApiCall;
 use crate::config_store;
 use crate::config_store::record::{self, ConfigRecord};
 use crate::console::{PageContext, namespaces, paths};
-use crate::settings;
+use crate::operations::settings;
 
 /// `POST /console/configs/copy/preview`. The list sends only the selection, and gets the empty form.
 pub(crate) async fn preview(

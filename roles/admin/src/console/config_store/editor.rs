@@ -26,7 +26,7 @@ use crate::auth::audit::with_detail;
 use crate::config_store::record::{DEFAULT_GROUP, KINDS};
 use crate::config_store::{self, gray};
 use crate::console::{PageContext, SIGN_IN, figures, namespaces, paths, redirect};
-use crate::settings;
+use crate::operations::settings;
 
 /// `GET /console/config/edit?namespace=&group=&dataId=&gray=&release=`. Without a dataId, it creates an
 /// entry. With `release`, it starts a gray release.

@@ -18,7 +18,7 @@ use crate::config_store::wait_for_permit;
 use crate::console::namespaces::Namespace;
 use crate::console::{PageContext, link, paths, with_security_headers};
 use crate::node::LargeResponsePermit;
-use crate::settings::may_be_stale;
+use crate::operations::settings::may_be_stale;
 
 const HEADING: &str = "Export entries";
 

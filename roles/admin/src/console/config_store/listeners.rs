@@ -10,7 +10,7 @@ use rollcall_protocol::model::listeners::ListenerState;
 use super::{entry_heading, gray};
 use crate::config_store;
 use crate::console::{PageContext, figures, link, parts};
-use crate::survey::listeners::{ListenerPosition, cluster_page};
+use crate::queries::survey::listeners::{ListenerPosition, cluster_page};
 
 const REFRESH_SECONDS: u32 = 2;
 /// The values of the parameter `state`.

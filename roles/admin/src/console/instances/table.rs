@@ -14,8 +14,8 @@ use rollcall_protocol::refusal::RefusalKind;
 use super::{INSTANCES, STATE, Target, health_badge, shortened, state_badges};
 use crate::console::paths::INSTANCE;
 use crate::console::{PageContext, figures, parts};
-use crate::overrides;
-use crate::scan::{ResultBudget, paged_publishers};
+use crate::operations::overrides;
+use crate::queries::scan::{ResultBudget, paged_publishers};
 
 /// The number of metadata entries in a row.
 const METADATA_ENTRIES_MAX: usize = 8;

@@ -11,8 +11,8 @@ use openraft::async_runtime::AsyncOneshotSendExt;
 use openraft::{AsyncRuntime, TokioInstant, TokioRuntime};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+use rollcall_io::executor::raft_runtime::{Cancelled, Elapsed, ExecutorRuntime, Timeout};
 use rollcall_io::host;
-use rollcall_io::raft_runtime::{Cancelled, Elapsed, ExecutorRuntime, Timeout};
 
 use super::simulation::executor::Executor;
 

@@ -9,8 +9,8 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
+use rollcall_io::executor::raft_runtime::ExecutorRuntime;
 use rollcall_io::executor::{WakeHandle, rt, run_control};
-use rollcall_io::raft_runtime::ExecutorRuntime;
 use rollcall_meta_core::MetaCommand;
 use rollcall_meta_core::bootstrap::BootstrapConfig;
 use rollcall_meta_core::cluster::{ClusterCommand, ClusterState, CommandResult};

@@ -9,10 +9,10 @@ use rollcall_meta_core::namespaces;
 
 use super::{BatchFields, EntryBatch};
 use crate::auth::config_store_rights::ConfigRights;
-use crate::config_checks::warnings;
 use crate::config_store::import::{self, CheckedImport};
 use crate::console::PageContext;
-use crate::settings;
+use crate::operations::config_checks::warnings;
+use crate::operations::settings;
 
 /// A batch that the user may write, compared with the store.
 pub(super) struct BatchPlan {

@@ -1,0 +1,9 @@
+//! The reads and changes that the admin server shares with the requests of clients.
+
+pub mod audit;
+pub mod catalog;
+pub mod config_checks;
+pub mod dns_names;
+pub mod history;
+pub mod overrides;
+pub mod settings;

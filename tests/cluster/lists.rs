@@ -1,0 +1,14 @@
+//! Registrations, and the lists that consumers get.
+
+mod big_lists;
+mod claims;
+mod data_centers;
+mod disconnects;
+mod emergency;
+mod history;
+mod idle;
+mod leases;
+mod overrides;
+mod pushes;
+mod reads;
+mod replication;
