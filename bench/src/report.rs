@@ -244,7 +244,6 @@ impl Report {
         Table { rows }
     }
 
-    /// Writes the report as JSON.
     pub(crate) fn write_json(&self, path: &Path) -> io::Result<()> {
         let tables: Map<_, _> = self
             .chapters

@@ -83,14 +83,12 @@ pub enum Effect {
     ToSession {
         /// The receiving session core.
         session: NodeCore,
-        /// The message.
         message: ToSession,
     },
     /// Send a message to another node.
     ToNode {
         /// The receiving node.
         node: NodeId,
-        /// The message.
         message: Box<PeerMessage>,
     },
     /// Report the progress of a slot owner to meta.
@@ -99,7 +97,6 @@ pub enum Effect {
     Disk {
         /// The disk queue. Its previous operation has completed.
         queue: DiskQueue,
-        /// The operation.
         operation: DiskOperation,
     },
     /// Inform the operator.

@@ -72,10 +72,7 @@ pub enum Query {
         after: PageCursor,
     },
     /// The datum of a service, if this core owns it. Returns [`QueryResult::Datum`].
-    Datum {
-        /// The service.
-        data_info_id: DataInfoId,
-    },
+    Datum { data_info_id: DataInfoId },
     /// The datums that this core owns, including empty ones. Returns [`QueryResult::Datums`].
     Datums {
         /// The start of the page.
@@ -109,20 +106,17 @@ pub enum Query {
     /// Returns [`QueryResult::Topics`].
     #[serde(rename = "Parts")]
     Topics {
-        /// The services.
         #[serde(rename = "of")]
         services: Arc<[DataInfoId]>,
     },
     /// The number of clients on this core that subscribe to each topic. Returns
     /// [`QueryResult::Subscribed`].
     SubscribedTo {
-        /// The topics.
         #[serde(rename = "parts")]
         topics: Arc<[TopicKey]>,
     },
     /// The publishers in the list of a service, all at once. Returns [`QueryResult::Listed`].
     Listed {
-        /// The service.
         data_info_id: DataInfoId,
         /// If set, selects only the publishers of this instance.
         address: Option<InstanceAddress>,
@@ -238,7 +232,6 @@ pub enum PageCursor {
     },
     /// A service, in ring order, and a position among its registrations.
     Service {
-        /// The service.
         data_info_id: DataInfoId,
         /// The position in the service's registration table.
         #[serde(rename = "within")]
@@ -369,7 +362,6 @@ impl CoreCounts {
 /// The fields common to all kinds of registration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegistrationRow {
-    /// The service.
     pub data_info_id: DataInfoId,
     /// The id that the client gave the registration.
     pub regist_id: RegisterId,
@@ -392,7 +384,6 @@ pub struct RegistrationRow {
 /// A publisher as its core stores it. The record is shared, so the core does not copy its data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedPublisher {
-    /// The service.
     pub data_info_id: DataInfoId,
     /// The record.
     pub publisher: Arc<Publisher>,
@@ -428,7 +419,6 @@ impl From<SharedPublisher> for PublisherRow {
     }
 }
 
-/// A subscriber.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubscriberRow {
     /// The common fields.
@@ -452,7 +442,6 @@ pub struct Acknowledgement {
 /// A topic with subscribers on one core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubscribedRow {
-    /// The service.
     pub data_info_id: DataInfoId,
     /// The number of clients. A client with several scopes counts once for each.
     pub clients: u64,
@@ -461,7 +450,6 @@ pub struct SubscribedRow {
     pub is_lookup: bool,
 }
 
-/// A configurator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfiguratorRow {
     /// The common fields.
@@ -471,7 +459,6 @@ pub struct ConfiguratorRow {
 /// A service that is in use on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataInfoIdRow {
-    /// The service.
     pub data_info_id: DataInfoId,
     /// The number of its publishers on this node.
     pub publishers: u64,
@@ -480,7 +467,6 @@ pub struct DataInfoIdRow {
 /// A datum without its publishers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatumRow {
-    /// The service.
     pub data_info_id: DataInfoId,
     /// The version, as it appears in pushes.
     pub version: i64,
@@ -540,9 +526,7 @@ pub struct ConnectionRow {
     pub app: Option<Name>,
     /// The zone of the latest registration.
     pub zone: Option<Name>,
-    /// Bytes received.
     pub received_bytes: u64,
-    /// Bytes sent.
     pub sent_bytes: u64,
     /// When the connection was accepted, in Unix milliseconds.
     pub opened_ms: u64,

@@ -328,7 +328,6 @@ impl<H: GatewayHost> GatewayTable<H> {
             + self.leases.memory_bytes()
     }
 
-    /// The ids of the connections.
     pub fn connection_ids(&self) -> impl Iterator<Item = ConnectId> {
         self.connections.iter().map(|it| it.id)
     }

@@ -35,14 +35,12 @@ thread_local! {
 /// A planned data core: its id and the CPU it runs on.
 #[derive(Clone, Debug)]
 pub struct CoreAssignment {
-    /// The core's id.
     pub core: CoreId,
     /// The CPU to pin it to. `None` if a quota allows fewer than all CPUs: pinned, all nodes of a
     /// host would share the first CPUs and leave the others idle.
     pub cpu: Option<usize>,
     /// Whether this node has more cores than CPUs.
     pub shares_cpu: bool,
-    /// Wakes the core.
     pub wake_handle: WakeHandle,
 }
 
@@ -64,7 +62,6 @@ pub enum ExecutorError {
     /// The runtime failed to start.
     #[error("executor {name} did not start: {reason}")]
     Runtime {
-        /// Name of the executor.
         name: String,
         /// The runtime's error message.
         reason: String,

@@ -53,7 +53,6 @@ pub use presence::ClientPresence;
 pub use refusal::HttpRefusal;
 pub use traffic::report_traffic;
 
-/// An HTTP response.
 pub type HttpResponse = hyper::Response<HttpBody>;
 
 /// A complete request, with the addresses of its connection.

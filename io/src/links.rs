@@ -127,7 +127,6 @@ impl LinkService for NullLinkService {
 
 /// Is notified when links go up and down. Its methods must return quickly.
 pub trait LinkObserver {
-    /// A link is up.
     fn on_up(&self, link: &LinkInfo);
 
     /// A link is down, for the given reason.

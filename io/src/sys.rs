@@ -68,7 +68,6 @@ pub(crate) fn wall_ms() -> u64 {
     clock::<1_000_000>(libc::CLOCK_REALTIME)
 }
 
-/// The CPU time of this thread.
 pub(crate) fn thread_cpu_time() -> Duration {
     Duration::from_nanos(clock::<1>(libc::CLOCK_THREAD_CPUTIME_ID))
 }

@@ -302,7 +302,6 @@ pub struct IssuedCertificate {
     pub serial: Vec<u8>,
     /// The start of its validity, in Unix seconds.
     pub not_before_s: i64,
-    /// Its subject.
     pub subject: PeerCertificate,
 }
 
@@ -330,7 +329,6 @@ fn file_error(file: &Path, why: impl fmt::Display) -> TlsFileError {
 pub struct PortTls {
     /// The node's certificate, and how clients are verified.
     pub credentials: Arc<TlsCredentials>,
-    /// The port's protocol.
     pub protocol: AlpnProtocol,
     /// Whether plaintext clients are refused.
     pub is_required: bool,

@@ -8,9 +8,7 @@ use crate::{Cli, http};
 /// The credentials of an access key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
-    /// The key's name.
     pub name: String,
-    /// The key's secret.
     pub secret: String,
 }
 

@@ -17,7 +17,6 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts the browser.
     pub fn start() -> Self {
         crate::cpu::claim();
         let mut command = drivers::browser();

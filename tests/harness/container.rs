@@ -25,7 +25,6 @@ const BOLT_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::
 pub struct Image(TempDir);
 
 impl Image {
-    /// Builds the image.
     pub fn build() -> Self {
         // `runc` supports every cgroup version.
         require("the container image", &["podman", "runc"]);

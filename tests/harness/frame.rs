@@ -97,7 +97,6 @@ impl Frame {
         }
     }
 
-    /// Encodes the frame.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = match self.layout {
             Layout::V1 => vec![1],

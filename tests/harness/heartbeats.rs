@@ -29,7 +29,6 @@ impl Heartbeats {
         Self(end)
     }
 
-    /// Stops the heartbeats.
     pub fn stop(self) {
         drop(self.0);
     }

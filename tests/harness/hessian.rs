@@ -8,7 +8,6 @@ use crate::text::Text;
 /// A Hessian value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// The null value.
     Null,
     /// A boolean.
     Bool(bool),
@@ -66,7 +65,6 @@ impl Value {
         }
     }
 
-    /// Encodes the value.
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         writer.value(self);

@@ -16,7 +16,6 @@ pub struct Reply {
     pub status: u16,
     /// The headers in the order received, with lower-case names.
     pub headers: Vec<(String, String)>,
-    /// The body.
     pub body: String,
 }
 

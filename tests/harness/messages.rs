@@ -214,7 +214,6 @@ pub struct List {
     pub segment: Text,
     /// The scope of the target subscribers.
     pub scope: Text,
-    /// The version of the list.
     pub version: i64,
     /// The zone of the target subscribers.
     pub local_zone: Text,

@@ -117,7 +117,6 @@ impl RawClient {
         self.stream.local_addr().expect("a connected socket")
     }
 
-    /// Sends raw bytes.
     pub fn send_bytes(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).expect("the session reads");
     }

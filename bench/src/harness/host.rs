@@ -24,7 +24,6 @@ const DESCRIPTORS: u64 = 100_000;
 /// The CPUs assigned to the server and to the load generator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CpuLayout {
-    /// The server's CPU.
     pub(crate) server: usize,
     /// All CPUs of the server, if its cores run on separate ones.
     server_cpus: Option<CpuSet>,

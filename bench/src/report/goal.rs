@@ -18,7 +18,6 @@ pub(crate) struct Goal {
     pub(crate) unit: &'static str,
     /// The required bound.
     pub(crate) must: Option<Bound>,
-    /// The stretch goal.
     pub(crate) stretch: Option<Bound>,
 }
 

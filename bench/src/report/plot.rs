@@ -64,7 +64,6 @@ enum AxisKind {
     Auto,
     /// Linear, from zero to the largest value.
     Extent,
-    /// Logarithmic.
     Logarithmic,
     /// From 0 to 100 percent.
     Percent,

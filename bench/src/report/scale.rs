@@ -33,7 +33,6 @@ impl Scale {
         }
     }
 
-    /// Returns a logarithmic scale.
     pub(super) fn logarithmic(values: impl Iterator<Item = f64>) -> Self {
         let (low, high) = ends(values.filter(|value| *value > 0.0));
         Self::logarithmic_between(low.max(1e-6), high.max(1e-5))

@@ -124,7 +124,6 @@ pub(crate) struct FanoutLoad {
     pub(crate) subscribers: usize,
     /// The size of the published value in bytes.
     pub(crate) payload: usize,
-    /// The length of a round.
     pub(crate) length: RoundLength,
 }
 
@@ -143,7 +142,6 @@ impl fmt::Display for FanoutLoad {
     }
 }
 
-/// The length of a round.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RoundLength {
     changes: usize,

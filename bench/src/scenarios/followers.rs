@@ -81,7 +81,6 @@ fn measure_rust_clients(
     Ok(())
 }
 
-/// Evaluates the goals.
 fn evaluate_goals(options: &Followers, report: &mut Report) {
     let subscribers = ("subscribers", options.subscribers.into());
     let p50 = |report: &Report, kind: Kind| {

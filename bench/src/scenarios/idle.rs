@@ -24,7 +24,6 @@ pub(crate) const CONNECTION: &str = "connection + subscription";
 pub(crate) const PUBLISHER: &str = "publisher";
 /// Services that the subscriptions are spread over.
 const SERVICES: usize = 100;
-/// Publishers per connection.
 const PUBLISHERS_PER_CONNECTION: usize = 1_000;
 /// The published value.
 const TEXT: &str = "10.0.0.1:12200";

@@ -81,7 +81,6 @@ pub(crate) fn measure(
     crash::run(common, options, layout, report)
 }
 
-/// Evaluates the goals.
 pub(crate) fn evaluate_goals(report: &mut Report) {
     let unjournaled = ("server", json!(Kind::Unjournaled.name()));
     let goals = [

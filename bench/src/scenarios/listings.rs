@@ -97,7 +97,6 @@ struct QueryResults {
     responses: usize,
     bytes: usize,
     failed: usize,
-    /// The first error.
     first_error: Option<String>,
     /// The time to the first byte of each response.
     first_byte: Vec<Duration>,

@@ -219,7 +219,6 @@ fn frozen(
     Ok(())
 }
 
-/// Evaluates the goals.
 pub(crate) fn evaluate_goals(common: &CommonOptions, options: &Nacos, report: &mut Report) {
     let change = |report: &Report, subscribers: usize, kind: Kind, name: &str| {
         let row = [

@@ -14,6 +14,7 @@
 //! This crate may use only `rollcall-protocol`, without the feature `server`: every application
 //! that uses `rollcall-client` compiles it.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 pub mod balance;
 mod calls;

@@ -14,7 +14,6 @@ use rollcall_protocol::model::names::NodeId;
 /// One reading of a node's wall clock, timed by the monotonic clock of the requester.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockReading {
-    /// The node.
     pub node: NodeId,
     /// Its Unix time in milliseconds.
     pub wall_ms: u64,
@@ -27,7 +26,6 @@ pub struct ClockReading {
 /// How a node's clock differs from that of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClockSkew {
-    /// The peer.
     pub peer: NodeId,
     /// The clocks differ by at least this much.
     pub difference_ms: u64,

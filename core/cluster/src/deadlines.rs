@@ -30,7 +30,6 @@ pub struct SlotDeadlines {
 pub struct GraceGroup {
     /// The session node.
     pub node: NodeId,
-    /// Its incarnation.
     pub incarnation: Incarnation,
     /// The kind of client.
     pub class: ClientClass,

@@ -22,7 +22,6 @@ pub struct Token(pub u64);
 pub enum ToData {
     /// A client registered or changed a publisher. Resent until `Done` arrives.
     Put {
-        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
         /// Returned in `Done`.
@@ -32,7 +31,6 @@ pub enum ToData {
     },
     /// A publisher is removed. Resent until `Done` arrives.
     Remove {
-        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
         /// The publisher to remove.
@@ -44,7 +42,6 @@ pub enum ToData {
     },
     /// Requests the datum and all its later changes. Always answered, and resent until it is.
     Interest {
-        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
         /// The version the session holds.
@@ -52,13 +49,11 @@ pub enum ToData {
     },
     /// Cancels an interest. If it is lost, the next notice triggers it again.
     NoInterest {
-        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
     },
     /// Requests the current version of the datum, for a read. The reader repeats it.
     Version {
-        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
         /// Returned in the response.
@@ -67,7 +62,6 @@ pub enum ToData {
     /// Replaces a connection's instances of a service. Resent under another token until `BatchDone`
     /// arrives.
     Batch {
-        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
         /// Returned in `BatchDone`.
@@ -146,7 +140,6 @@ pub enum BatchVerdict {
 /// What an owner has learned about a registration from a change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClaimReport {
-    /// The service.
     #[serde(with = "brief")]
     pub data_info_id: DataInfoId,
     /// The registration.
@@ -220,7 +213,6 @@ pub enum ToSession {
     /// The datum changed. If this is lost, the next notice shows a gap and the session requests a
     /// snapshot.
     Notice {
-        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
         /// The version before the changes.
@@ -232,7 +224,6 @@ pub enum ToSession {
     },
     /// The whole datum, in response to `Interest`.
     Snapshot {
-        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
         /// The datum's version, or `UNKNOWN` for an unknown service.
@@ -242,7 +233,6 @@ pub enum ToSession {
     },
     /// The response to `Interest` when the session already has the latest version.
     Unchanged {
-        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
         /// The version both hold.
@@ -251,7 +241,6 @@ pub enum ToSession {
     /// A newer connection has removed a registration, so no closed connection should keep it listed.
     /// If this is lost, such a claim ends with its grace period.
     Deregistered {
-        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
         /// The registration.
@@ -261,7 +250,6 @@ pub enum ToSession {
     },
     /// The response to `Version`. The list with that version may follow later.
     Version {
-        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
         /// The token of the request.
@@ -271,7 +259,6 @@ pub enum ToSession {
     },
     /// The response to `Batch`.
     BatchDone {
-        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
         /// The token of the batch.

@@ -44,7 +44,6 @@ pub struct PeerMessage {
     pub epoch: Epoch,
     /// The slot. It also selects the receiving core.
     pub slot: Slot,
-    /// The payload.
     pub content: PeerPayload,
 }
 

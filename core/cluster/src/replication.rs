@@ -44,7 +44,6 @@ pub(crate) mod short_list {
 pub struct Position(pub u64);
 
 impl Position {
-    /// Returns the next position.
     pub fn next(self) -> Self {
         Self(self.0 + 1)
     }
@@ -55,7 +54,6 @@ impl Position {
 pub struct StreamPoint {
     /// The ownership that produced the stream.
     pub epoch: Epoch,
-    /// The position in that stream.
     pub position: Position,
 }
 
@@ -106,7 +104,6 @@ pub enum ToReplica {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Lost")]
 pub struct ReplicationGap {
-    /// The replication attempt.
     pub attempt: u64,
 }
 
@@ -114,7 +111,6 @@ pub struct ReplicationGap {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename = "Step")]
 pub struct ReplicationEntry {
-    /// The service.
     #[serde(with = "brief")]
     pub data_info_id: DataInfoId,
     /// The service's version.
@@ -127,7 +123,6 @@ pub struct ReplicationEntry {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename = "CopiedRegistration")]
 pub struct ReplicatedRegistration {
-    /// The registration id.
     pub register_id: RegisterId,
     /// The highest precedence removed.
     pub tombstone: Option<Precedence>,

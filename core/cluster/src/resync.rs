@@ -32,9 +32,7 @@ pub struct Resync {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename = "Shown")]
 pub struct VisibleList {
-    /// The service.
     pub data_info_id: DataInfoId,
-    /// The list's version.
     pub version: DatumVersion,
     /// All publishers in the list.
     pub publishers: Vec<Arc<Publisher>>,

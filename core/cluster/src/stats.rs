@@ -18,7 +18,6 @@ pub struct MetricFamily<R: 'static> {
     pub kind: MetricKind,
     /// The label that distinguishes the samples, if there are several.
     pub label: Option<&'static str>,
-    /// The samples.
     pub samples: &'static [MetricSample<R>],
 }
 

@@ -32,7 +32,6 @@ impl BootstrapConfig {
 /// A meta node's response to another node's bootstrap probe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BootstrapStatus {
-    /// The node id.
     pub id: NodeId,
     /// The node's bootstrap configuration.
     #[serde(rename = "charter")]
@@ -71,7 +70,6 @@ pub enum BootstrapWait {
     /// One node id responds at two addresses: a data directory was copied, or a node is listed
     /// twice.
     DuplicateNode {
-        /// The node id.
         id: NodeId,
         /// The addresses that lead to it.
         addresses: Vec<Name>,

@@ -36,7 +36,6 @@ pub enum ClusterCommand {
     /// Bootstraps the cluster. Only the first such command takes effect.
     #[serde(rename = "Founded")]
     Bootstrap {
-        /// The cluster id.
         cluster: ClusterId,
         /// The number of slots, which never changes.
         slots: SlotCount,
@@ -45,7 +44,6 @@ pub enum ClusterCommand {
     NodeJoined(NodeRecord),
     /// Removes an incarnation that is down.
     NodeLeft {
-        /// The node.
         id: NodeId,
         /// The incarnation. A later one of the same node is not affected.
         incarnation: u64,
@@ -99,17 +97,14 @@ impl ClusterCommand {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Node")]
 pub struct NodeRecord {
-    /// The node id.
     pub id: NodeId,
     /// The random number that the process chose at startup.
     pub incarnation: u64,
     /// The human-readable node name.
     pub name: Name,
-    /// The node's roles.
     pub roles: Roles,
     /// The node's advertised addresses.
     pub advertised: Advertised,
-    /// The node's zone.
     pub zone: Name,
     /// The node's relative share of the slots: its number of data cores.
     pub weight: u16,
@@ -236,7 +231,6 @@ pub struct ClusterState {
 /// The parameters fixed when the cluster was bootstrapped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterParameters {
-    /// The cluster id.
     pub cluster: ClusterId,
     /// The number of slots.
     pub slots: SlotCount,
@@ -598,7 +592,6 @@ mod tests {
         assert_eq!(*state.settings(), *turned(5));
     }
 
-    /// Returns a bootstrapped cluster.
     fn bootstrapped() -> ClusterState {
         let mut state = ClusterState::default();
         let founded = state

@@ -78,7 +78,6 @@ pub fn absent_nodes_id() -> DataInfoId {
 }
 
 impl ClusterSetting {
-    /// All settings.
     pub const ALL: [Self; 2] = [Self::Copies, Self::GraceMs];
 
     /// The configuration key, for messages.

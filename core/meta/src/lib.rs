@@ -66,7 +66,6 @@ pub enum MetaCommand {
         data_info_id: DataInfoId,
         /// The version chosen by the caller. It must increase.
         version: i64,
-        /// The value.
         value: Arc<str>,
     },
     /// Removes a value. Configurators are notified that there is none.
@@ -76,10 +75,8 @@ pub enum MetaCommand {
         /// The version chosen by the caller. It must not be older than the value's.
         version: i64,
     },
-    /// Sets a switch.
     #[serde(rename = "Turn")]
     SetSwitch {
-        /// The switch.
         switch: Switch,
         /// Its new position.
         on: bool,
@@ -309,9 +306,7 @@ impl OffApp {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Side")]
 pub enum RegistrationSide {
-    /// Publishers.
     Publisher,
-    /// Subscribers.
     Subscriber,
 }
 
@@ -349,7 +344,6 @@ impl AppliedCommand {
 /// What sessions must do after a command, besides pushing a changed value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Effect {
-    /// Nothing.
     Nothing,
     /// Stop pushing.
     PushStopped,

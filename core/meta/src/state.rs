@@ -244,7 +244,6 @@ impl MetaState {
         provided.value.as_deref().map(|value| value == ON)
     }
 
-    /// Returns the blacklist.
     pub fn blacklist(&self) -> &Blacklist {
         &self.blacklist
     }

@@ -3,6 +3,7 @@
 //! A frame has a fixed header, a class name, an opaque header part and one serialized object.
 //! Version 2 may add a checksum. [`decode`] borrows from the received bytes and does not allocate.
 //! [`Head::begin`] writes directly into the send buffer.
+#![warn(missing_docs)]
 
 mod decode;
 mod error;

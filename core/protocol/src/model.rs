@@ -1,4 +1,5 @@
 //! The domain types: names, versions, publishers and tombstones.
+#![warn(missing_docs)]
 
 pub mod boxes;
 pub mod clients;

@@ -153,7 +153,6 @@ fn cluster_of(register_id: &RegisterId) -> Option<&str> {
 pub struct NacosService<Text = String> {
     /// The namespace, also called the tenant.
     pub namespace: Text,
-    /// The group.
     pub group: Text,
     /// The name within the group.
     pub name: Text,

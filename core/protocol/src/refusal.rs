@@ -86,7 +86,6 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Creates a refusal.
     pub fn new(kind: RefusalKind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into() }
     }

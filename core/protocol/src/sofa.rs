@@ -4,6 +4,7 @@
 //! encoder and a decoder, because the load generator and the tests act as clients. Class and field
 //! names are those of the Java classes, since they are the wire format. Fields are matched by name
 //! in any order, and unknown fields are skipped.
+#![warn(missing_docs)]
 
 mod acknowledgement;
 mod base_register;

@@ -16,14 +16,21 @@ use rollcall_protocol::nacos::Instance;
 /// The effect of a change of claims on the list that subscribers see.
 #[derive(Debug)]
 pub(super) enum ListChange {
-    /// The list is unchanged.
     Unchanged,
     /// The publisher was replaced by one that looks the same, so no notice is needed.
-    HolderMoved { old: Arc<Publisher>, new: Arc<Publisher> },
+    HolderMoved {
+        old: Arc<Publisher>,
+        new: Arc<Publisher>,
+    },
     /// A publisher was added or changed.
-    Put { old: Option<Arc<Publisher>>, new: Arc<Publisher> },
+    Put {
+        old: Option<Arc<Publisher>>,
+        new: Arc<Publisher>,
+    },
     /// A publisher was removed.
-    Removed { old: Arc<Publisher> },
+    Removed {
+        old: Arc<Publisher>,
+    },
 }
 
 impl ListChange {

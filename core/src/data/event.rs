@@ -36,7 +36,6 @@ pub enum Event {
     FromNode {
         /// The sender.
         node: NodeId,
-        /// The message.
         message: Box<PeerMessage>,
     },
     /// A newer slot table. A core's data shard receives it before the core's session does.

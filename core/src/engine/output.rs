@@ -50,7 +50,6 @@ pub enum ClientEffect {
         connect_id: ConnectId,
         /// The framing and id of the request.
         reply_to: ReplyTo,
-        /// The response.
         response: ClientResponse,
     },
     /// Send a push. [`crate::session::Session::write_push`] produces its bytes.
@@ -67,7 +66,6 @@ pub enum ClientEffect {
 }
 
 impl ClientEffect {
-    /// The connection that the effect is for.
     pub fn connect_id(&self) -> ConnectId {
         match *self {
             Self::Response { connect_id, .. }
@@ -85,14 +83,12 @@ pub enum FederationEffect {
     Follow {
         /// The remote data center.
         center: Name,
-        /// The service.
         data_info_id: DataInfoId,
     },
     /// End that subscription.
     Unfollow {
         /// The remote data center.
         center: Name,
-        /// The service.
         data_info_id: DataInfoId,
     },
 }

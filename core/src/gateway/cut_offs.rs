@@ -61,7 +61,6 @@ pub enum AccessLoss {
 /// A client, and what it would lose.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientAccess {
-    /// The client's address.
     pub address: SocketAddr,
     /// Its application, if it named one.
     pub app: Option<Name>,

@@ -257,7 +257,6 @@ impl GrantTable {
         self.entries.get(&key_of(grant, id)).map(|it| it.number)
     }
 
-    /// A subscription.
     pub fn subscription(&self, service: &DataInfoId, id: &RegisterId) -> Option<&HeldRegistration> {
         let key = GrantKey::unowned(service, Permission::Subscribe, id);
         self.entries.get(&key).map(|it| &it.held)
@@ -289,7 +288,6 @@ impl GrantTable {
         Some(entry.held)
     }
 
-    /// Removes a subscription.
     pub fn remove_subscription(
         &mut self,
         service: &DataInfoId,

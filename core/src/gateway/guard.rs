@@ -105,12 +105,10 @@ impl Grant {
         &self.0.caller
     }
 
-    /// The service.
     pub fn service(&self) -> &DataInfoId {
         &self.0.service
     }
 
-    /// The permission.
     pub fn permission(&self) -> Permission {
         self.0.permission
     }

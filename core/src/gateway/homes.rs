@@ -16,12 +16,10 @@ pub enum LeaseSubject {
     Instance {
         /// The host, as the client wrote it.
         ip: Arc<str>,
-        /// The port.
         port: u16,
     },
     /// A provider of the `/v1` API.
     Provider {
-        /// The service.
         service: DataInfoId,
         /// The provider's name.
         name: Arc<str>,
@@ -43,7 +41,6 @@ impl LeaseSubject {
 /// A session node, as this node sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HomeCandidate {
-    /// The node.
     pub node: NodeId,
     /// Its incarnation. A node that has restarted has lost its leases.
     pub incarnation: Incarnation,

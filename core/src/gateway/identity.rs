@@ -58,7 +58,6 @@ pub enum Protocol {
     NacosHttp,
     /// The `/v1` API.
     V1,
-    /// DNS.
     Dns,
     /// The admin API and the console.
     Admin,

@@ -54,7 +54,6 @@ impl FromIterator<(ConnectId, Vec<Principal>)> for BoltPrincipals {
 /// A change of the keys, with the identities of one core's connections.
 #[derive(Debug)]
 pub struct Revocation {
-    /// The change.
     pub change: KeyChange,
     /// The identities of the Bolt connections.
     pub principals: BoltPrincipals,

@@ -25,7 +25,6 @@ use crate::limits;
 /// The secret that a credential claims to know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GuessTarget {
-    /// The admin token.
     AdminToken,
     /// The secret of an existing access key.
     Key(RegistrationOwner),

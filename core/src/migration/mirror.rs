@@ -28,13 +28,11 @@ const LAST_TTL: Duration = Duration::from_secs(1);
 /// A request that registers, renews or ends a placeholder.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PlaceholderLease {
-    /// The service.
     pub service: DataInfoId,
     /// The provider name.
     pub name: String,
     /// The published instance.
     pub instance: Instance,
-    /// The duration of the lease.
     pub ttl: Duration,
 }
 
@@ -43,7 +41,6 @@ pub struct PlaceholderLease {
 pub struct ListedInstance {
     /// The provider name, if it is a placeholder.
     pub placeholder: Option<String>,
-    /// The instance.
     pub instance: Instance,
 }
 

@@ -27,7 +27,6 @@ impl PartialOrd for ByName {
 /// What a service has. Each kind implies those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ServiceContent {
-    /// A publisher.
     Publisher,
     /// A value with an address.
     Instance,

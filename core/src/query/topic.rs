@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 /// Identifies a topic: one projection of one service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TopicKey {
-    /// The service.
     pub data_info_id: DataInfoId,
     /// The projection that the subscribers receive.
     #[serde(rename = "slice")]

@@ -35,7 +35,6 @@ pub enum CoreMessage {
 /// Identifies the request that a response belongs to.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestOrigin {
-    /// The connection.
     pub connect_id: ConnectId,
     /// The framing and id of the request.
     pub reply_to: ReplyTo,
@@ -82,7 +81,6 @@ impl From<SocketEndedBy> for ClosedBy {
 pub struct Barrier {
     /// Identifies the result on the sending core.
     pub number: u32,
-    /// The service.
     pub service: DataInfoId,
     /// Which side of that order it stands for.
     pub kind: BarrierKind,
@@ -148,7 +146,6 @@ pub struct ListLookup {
 /// The list that a service had when pushes were stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PinnedList {
-    /// Its version.
     pub version: DatumVersion,
     /// The encoded list.
     pub body: Bytes,
@@ -178,7 +175,6 @@ pub enum BarrierResult {
 pub struct BatchCall {
     /// The request to answer.
     pub origin: RequestOrigin,
-    /// The service.
     pub data_info_id: DataInfoId,
     /// All instances that the connection has afterwards.
     pub instances: Vec<Arc<Publisher>>,
@@ -204,7 +200,6 @@ pub enum ToHome {
     Register {
         /// The request to answer.
         origin: RequestOrigin,
-        /// The service.
         data_info_id: DataInfoId,
         /// The publisher record.
         publisher: Arc<Publisher>,
@@ -217,7 +212,6 @@ pub enum ToHome {
     Unregister {
         /// The request to answer.
         origin: RequestOrigin,
-        /// The service.
         data_info_id: DataInfoId,
         /// The registration id of the publisher.
         register_id: RegisterId,
@@ -228,7 +222,6 @@ pub enum ToHome {
     Withdraw {
         /// The request to answer.
         origin: RequestOrigin,
-        /// The service.
         data_info_id: DataInfoId,
         /// The registration id of the publisher.
         register_id: RegisterId,
@@ -241,27 +234,15 @@ pub enum ToHome {
     Cause(DataInfoId, CauseHint),
     /// The provider has asked for the withdrawal that follows, so its overrides end.
     Deregistering {
-        /// The connection.
         connect_id: ConnectId,
-        /// The service.
         data_info_id: DataInfoId,
         /// The registration id of the publisher.
         register_id: RegisterId,
     },
     /// The sender has subscribers of a topic, and wants its body at once and after every change.
-    Watch {
-        /// The service.
-        data_info_id: DataInfoId,
-        /// The projection.
-        projection: Projection,
-    },
+    Watch { data_info_id: DataInfoId, projection: Projection },
     /// The sender's last subscriber of a topic left.
-    Unwatch {
-        /// The service.
-        data_info_id: DataInfoId,
-        /// The projection.
-        projection: Projection,
-    },
+    Unwatch { data_info_id: DataInfoId, projection: Projection },
     /// A blocked client was sent an empty list.
     EmptyListPushed {
         /// The version of that list.
@@ -269,25 +250,16 @@ pub enum ToHome {
     },
     /// An unblocked client subscribes. The version of the service must exceed that of every empty
     /// list.
-    ClientUnblocked {
-        /// The service.
-        data_info_id: DataInfoId,
-    },
+    ClientUnblocked { data_info_id: DataInfoId },
     /// A client subscribed that may hold a version from an isolated node.
     SubscriberArrived {
         /// When its core accepted it, in Unix milliseconds.
         registered_ms: u64,
-        /// The service.
         data_info_id: DataInfoId,
     },
     /// The sender needs the latest body again. It dropped the body when all subscribers had
     /// received it.
-    RequestBody {
-        /// The service.
-        data_info_id: DataInfoId,
-        /// The projection.
-        projection: Projection,
-    },
+    RequestBody { data_info_id: DataInfoId, projection: Projection },
     /// An operator drops the publishers that a connection holds for some clients.
     DropPublishers {
         /// The connection, which stays open.
@@ -300,7 +272,6 @@ pub enum ToHome {
     Revoke(Arc<Revocation>),
     /// A connection was closed. This follows all of its requests.
     Closed {
-        /// The connection.
         connect_id: ConnectId,
         /// The cause, which decides whether its publishers are removed at once or after a grace
         /// period.
@@ -322,9 +293,7 @@ pub enum CountChange {
 /// A refusal, with the service that it concerns.
 #[derive(Debug)]
 pub struct ServiceRefusal {
-    /// The service.
     pub data_info_id: DataInfoId,
-    /// The reason.
     pub refusal: RefusalReason,
     /// The effect that the request has all the same.
     pub count_change: CountChange,
@@ -342,7 +311,6 @@ impl ServiceRefusal {
 pub enum ToSocket {
     /// The result of a registration or removal. Returns the request's credit.
     Registered {
-        /// The request.
         origin: RequestOrigin,
         /// Echoed from the request.
         register_id: RegisterId,
@@ -353,23 +321,19 @@ pub enum ToSocket {
     },
     /// The result of a request of a gateway connection. Returns the request's credit.
     Answered {
-        /// The request.
         origin: RequestOrigin,
         /// The result, or the refusal.
         outcome: Result<GatewayOutcome, Box<ServiceRefusal>>,
     },
     /// A batch has changed the number of a connection's publishers.
     PublishersCounted {
-        /// The connection.
         connect_id: ConnectId,
         /// The number of added publishers, less that of removed ones.
         change: isize,
     },
     /// The latest body of a topic that the receiver watches.
     Body {
-        /// The service.
         data_info_id: DataInfoId,
-        /// The projection.
         projection: Projection,
         /// The version of the body, and which subscribers need it.
         versions: BodyVersions,
@@ -378,14 +342,12 @@ pub enum ToSocket {
     },
     /// Publishers of a connection were dropped at an operator's request.
     PublishersDropped {
-        /// The connection.
         connect_id: ConnectId,
         /// The number of dropped publishers.
         publishers: usize,
     },
     /// Publishers of a connection were dropped because they lost their permission.
     PublishersRevoked {
-        /// The connection.
         connect_id: ConnectId,
         /// The id and the service of each.
         publishers: Vec<(RegisterId, DataInfoId)>,
@@ -394,7 +356,6 @@ pub enum ToSocket {
     BarrierPassed {
         /// Identifies the barrier.
         number: u32,
-        /// The result.
         result: BarrierResult,
     },
     /// Returns the credit of watch requests, and of requests whose response is delayed.
@@ -404,7 +365,6 @@ pub enum ToSocket {
 /// The version of a body, and which subscribers need it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BodyVersions {
-    /// The version of the body.
     pub version: DatumVersion,
     /// Subscribers that have this version have the same list.
     pub changed: DatumVersion,

@@ -26,7 +26,6 @@ use crate::query::AdminCommand;
 pub enum Event {
     /// A connection was accepted.
     Opened {
-        /// The connection.
         connect_id: ConnectId,
         /// The accept time, on the clock that orders registrations.
         stamp: u64,
@@ -37,18 +36,15 @@ pub enum Event {
     },
     /// A client sent a request.
     Request {
-        /// The connection.
         connect_id: ConnectId,
         /// The framing and id for the response.
         reply_to: ReplyTo,
-        /// The request.
         request: ClientRequest,
     },
     /// A front end explains the registration that it submits next.
     Cause(DataInfoId, CauseHint),
     /// A client responded to a push.
     Acknowledged {
-        /// The connection.
         connect_id: ConnectId,
         /// The id of the push.
         request_id: u32,
@@ -57,7 +53,6 @@ pub enum Event {
     },
     /// The last byte of a push was written to the kernel.
     Sent {
-        /// The connection.
         connect_id: ConnectId,
         /// The id of the push.
         request_id: u32,
@@ -66,7 +61,6 @@ pub enum Event {
     Writable(ConnectId),
     /// A connection was closed.
     Closed {
-        /// The connection.
         connect_id: ConnectId,
         /// The cause, which decides what happens to its publishers.
         closed_by: ClosedBy,
@@ -75,7 +69,6 @@ pub enum Event {
     FromCore {
         /// The sender.
         core: CoreId,
-        /// The message.
         message: CoreMessage,
     },
     /// A message from the data shard of this core.
@@ -84,7 +77,6 @@ pub enum Event {
     FromNode {
         /// The sender.
         node: NodeId,
-        /// The message.
         message: Box<PeerMessage>,
     },
     /// A provider list from another data center.
@@ -130,7 +122,6 @@ pub enum Event {
 pub struct CenterList {
     /// The data center.
     pub center: Name,
-    /// The service.
     pub data_info_id: DataInfoId,
     /// The version assigned by that data center.
     pub version: DatumVersion,
@@ -151,16 +142,13 @@ impl CenterList {
 pub enum Effect {
     /// Send a response.
     Response {
-        /// The connection.
         connect_id: ConnectId,
         /// The framing and id of the request.
         reply_to: ReplyTo,
-        /// The response.
         response: ClientResponse,
     },
     /// Send a push. [`Session::write_push`](super::Session::write_push) produces its bytes.
     Push {
-        /// The connection.
         connect_id: ConnectId,
         /// The id of the push.
         request_id: u32,
@@ -175,7 +163,6 @@ pub enum Effect {
     ToCore {
         /// The receiver.
         core: CoreId,
-        /// The message.
         message: CoreMessage,
     },
     /// Make this core's shard drop the publishers of these clients that it recovered after a
@@ -190,7 +177,6 @@ pub enum Effect {
     Renew(DataInfoId),
     /// Notify this core's shard how much the overrides of a service add to its list.
     ReserveInList {
-        /// The service.
         data_info_id: DataInfoId,
         /// The added size.
         bytes: usize,
@@ -200,29 +186,23 @@ pub enum Effect {
     /// Give the gateway the result of the barrier with this number.
     BarrierPassed(u32, BarrierResult),
     /// Send a message to this core's shard, which owns the service.
-    ToData {
-        /// The message.
-        message: ToData,
-    },
+    ToData { message: ToData },
     /// Give this core's shard the cause of a message that follows.
     Cause(CauseHint),
     /// Subscribe to a service in another data center, and resubscribe after every reconnect.
     Follow {
         /// The data center.
         center: Name,
-        /// The service.
         data_info_id: DataInfoId,
     },
     /// End a subscription in another data center.
     Unfollow {
         /// The data center.
         center: Name,
-        /// The service.
         data_info_id: DataInfoId,
     },
     /// Send the resync of a slot to this core's shard.
     Resync {
-        /// The slot.
         slot: Slot,
         /// All registrations and recent removals of the slot.
         resync: Box<Resync>,
@@ -231,7 +211,6 @@ pub enum Effect {
     ToNode {
         /// The receiver.
         node: NodeId,
-        /// The message.
         message: Box<PeerMessage>,
     },
 }

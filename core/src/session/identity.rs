@@ -6,7 +6,6 @@ use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeCore};
 /// Identifies a session core within its node and the cluster.
 #[derive(Clone, Debug)]
 pub struct SessionIdentity {
-    /// The node and core.
     pub me: NodeCore,
     /// The random number that identifies this run of the process.
     pub incarnation: u64,

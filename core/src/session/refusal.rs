@@ -9,14 +9,11 @@ use rollcall_protocol::sofa::glance::excerpt;
 use super::response::RegistrationKind;
 use crate::limits;
 
-/// A refused registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusedRegistration {
-    /// The kind of registration.
     pub kind: RegistrationKind,
     /// Echoed from the request.
     pub version: i64,
-    /// The reason.
     pub refusal: RefusalReason,
     /// The service name, truncated if it is long.
     pub service: String,

@@ -37,7 +37,6 @@ pub struct BatchInstance {
     pub boxes: Boxes,
 }
 
-/// A client request.
 #[derive(Debug)]
 pub enum ClientRequest {
     /// Publishes, republishes or unregisters.
@@ -70,7 +69,6 @@ pub enum ClientRequest {
     Instances {
         /// The common registration fields.
         info: RegistrationInfo,
-        /// The filter for the instances.
         filter: InstanceFilter,
         /// False ends the subscription.
         registers: bool,
@@ -100,7 +98,6 @@ pub enum ClientRequest {
 /// The fields common to all kinds of registration.
 #[derive(Clone, Debug)]
 pub struct RegistrationInfo {
-    /// The service.
     pub data_info_id: DataInfoId,
     /// The id that the client gave the registration.
     pub register_id: RegisterId,

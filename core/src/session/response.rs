@@ -20,7 +20,6 @@ pub struct ReplyTo {
     pub protocol: Protocol,
     /// The serializer id.
     pub codec: u8,
-    /// The id of the request.
     pub request_id: u32,
     /// Whether the request is one-way, and so gets no response.
     pub one_way: bool,
@@ -68,7 +67,6 @@ impl RegistrationKind {
 pub enum ClientResponse {
     /// The registration was accepted.
     Registered {
-        /// The kind of registration.
         kind: RegistrationKind,
         /// Echoed from the request.
         register_id: RegisterId,

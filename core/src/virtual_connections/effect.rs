@@ -64,7 +64,6 @@ pub enum GatewayEffect<C> {
 pub struct ListUpdate {
     /// The push number, with which the list is acknowledged.
     pub number: u32,
-    /// Its version.
     pub version: DatumVersion,
     /// The list in the client's format. It is empty if the list is too large to send.
     pub json: Bytes,

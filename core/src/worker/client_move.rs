@@ -58,7 +58,6 @@ struct Tally {
 /// A client that reconnects when its connection closes.
 #[derive(Clone, Copy, Debug)]
 pub struct MovableClient {
-    /// The client's connection.
     pub id: ConnectId,
     /// When it connected.
     pub stamp: u64,

@@ -46,7 +46,6 @@ pub enum WorkerEffect<'a> {
     StopAccepting,
     /// End all long polls for config entries.
     EndConfigPolls,
-    /// Close a Bolt connection.
     CloseBolt(ConnectId, SocketEndedBy),
     /// Ask a gRPC client to reconnect to another node.
     Redirect {

@@ -29,7 +29,6 @@ pub struct Ticket(pub u64);
 /// The slot table and the peers that a core exchanges slot messages with.
 #[derive(Debug)]
 pub struct ClusterTopology {
-    /// The slot table.
     pub table: Arc<SlotTable>,
     /// The table is from before the restart, and the node has not joined yet.
     pub is_saved: bool,

@@ -71,7 +71,6 @@ pub async fn timeout<T>(duration: Duration, future: impl Future<Output = T>) -> 
     .await
 }
 
-/// Sleeps.
 pub async fn sleep(duration: Duration) {
     Timer::new(duration).await;
 }

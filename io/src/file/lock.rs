@@ -80,7 +80,6 @@ impl DataDirectory {
         fs::metadata(path.join(LOCK))?.modified()
     }
 
-    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }

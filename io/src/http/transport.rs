@@ -240,7 +240,6 @@ impl HttpProgress {
 pub(super) enum HttpStream {
     /// Plaintext.
     Plain(TcpStream),
-    /// TLS.
     Tls(Box<TlsStream<TcpStream>>),
 }
 

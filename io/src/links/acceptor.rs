@@ -37,7 +37,6 @@ pub(super) enum HandshakeFailure {
     Failed(HandshakeError),
     /// The peer disconnected, or the connection failed.
     Disconnected,
-    /// The handshake timed out.
     TimedOut,
 }
 

@@ -80,7 +80,6 @@ pub(super) struct NodeLink {
 }
 
 impl NodeLink {
-    /// An accepted link.
     pub(super) fn accepted(
         accepted: AcceptedLink,
         links: &LinksState,

@@ -47,7 +47,6 @@ impl Pool {
         self.outgoing.put(out);
     }
 
-    /// An empty send.
     pub(crate) fn empty_send(&mut self) -> Box<InFlightSend> {
         self.sends.take()
     }
@@ -57,7 +56,6 @@ impl Pool {
         in_flight.encrypt(session, &mut self.unsent_bytes);
     }
 
-    /// Returns a send to the pool.
     pub(crate) fn recycle_send(&mut self, mut in_flight: Box<InFlightSend>) {
         in_flight.discharge(&mut self.unsent_bytes);
         in_flight.clear();

@@ -18,7 +18,6 @@ pub(crate) enum ConnectionTls {
     Plain,
     /// Either, before admission control has let the connection start.
     Waiting(Box<WaitingHello>),
-    /// TLS.
     Tls(Box<TlsSession>),
 }
 

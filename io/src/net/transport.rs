@@ -79,7 +79,6 @@ pub(crate) trait SocketTransport {
 
     /// Starts or stops accepting.
     fn accept(&mut self, on: bool);
-    /// Closes the listeners.
     fn close_listeners(&mut self);
     /// Takes over the socket of a new connection, or closes it and returns the error. Does not
     /// start receiving.

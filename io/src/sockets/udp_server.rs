@@ -21,9 +21,7 @@ pub use tcp::{TcpEndpoints, TcpFallback, TcpRequestHandler};
 /// One core's sockets for a port.
 #[derive(Debug, Default)]
 pub struct UdpServerSockets {
-    /// The UDP sockets.
     pub datagrams: Vec<UdpSocket>,
-    /// The TCP listeners.
     pub streams: Vec<TcpListener>,
 }
 

@@ -20,7 +20,6 @@ pub(super) struct Fault {
     pub(super) text: String,
 }
 
-/// The kinds of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FaultKind {
     NodeDown,

@@ -151,9 +151,7 @@ pub struct NodeFacts {
     pub cores: u16,
     /// The node's lifecycle phase.
     pub phase: NodePhase,
-    /// The node's roles.
     pub roles: Roles,
-    /// The node's data center.
     pub data_center: String,
     /// The node's zone (region), which is also the default zone for discovery.
     pub zone: String,
@@ -251,13 +249,10 @@ pub enum NodePhase {
 /// Another node of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeEntry {
-    /// The node's roles.
     pub roles: Roles,
     /// The host at which clients and peers reach the node.
     pub host: String,
-    /// The node's Bolt port.
     pub bolt_port: u16,
-    /// The node's zone.
     pub zone: String,
     /// The number of client connections, if known.
     pub connections: Option<u64>,
@@ -289,11 +284,9 @@ pub struct RaftFacts {
 /// A cluster as one of its nodes sees it.
 #[derive(Clone, Debug)]
 pub struct ClusterFacts {
-    /// The cluster's name.
     pub name: String,
     /// The id assigned when the cluster was founded, which distinguishes clusters of the same name.
     pub id: Option<u64>,
-    /// This node's id.
     pub node: NodeId,
     /// Increases with each change of the membership or the slot table.
     pub epoch: u64,

@@ -50,6 +50,7 @@
 //! - `tokio`: the async client, in the `tokio` module.
 //! - `tls`: TLS connections and client certificates. Building it requires a C compiler.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod action;
 pub mod balance;

@@ -129,7 +129,6 @@ impl BoundPorts {
         })
     }
 
-    /// Closes the client listeners.
     pub(crate) fn close_client_listeners(&mut self) {
         self.clients.fill_with(ClientListeners::default);
         self.client_handoff = None;

@@ -23,9 +23,7 @@ const STATIC_FIELDS: [(usize, &str, &str); 8] = [
 /// A header field with its whole text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
-    /// The name.
     pub name: Vec<u8>,
-    /// The value.
     pub value: Vec<u8>,
 }
 

@@ -89,7 +89,6 @@ impl Startup {
         http.ok_or_else(|| io::Error::other("no address for plain HTTP in its log"))
     }
 
-    /// Returns the DNS address.
     pub(super) fn dns_address(&self) -> io::Result<Address> {
         let dns = self.dns.map(Address::from);
         dns.ok_or_else(|| io::Error::other("no address for questions in its log"))

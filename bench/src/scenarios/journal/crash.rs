@@ -20,7 +20,6 @@ use crate::harness::wire::{self, Registration};
 use crate::report::goal::{at_least, at_most};
 use crate::report::{Report, format_number, median, ms, rounded};
 
-/// Publishers per connection.
 const PUBLISHERS_PER_CONNECTION: usize = 1_000;
 /// The total number of services.
 const SERVICES: usize = 1_000;

@@ -83,16 +83,12 @@ impl fmt::Display for LimitKey {
 pub enum AdmissionError {
     /// The process has reached its limit.
     #[error("{limit} connections are open, which is the limit")]
-    Connections {
-        /// The limit.
-        limit: usize,
-    },
+    Connections { limit: usize },
     /// An address or an application has reached its limit.
     #[error("{limit} connections {key} are open, which is the limit{}", key.remedy())]
     PerKey {
         /// The address or application.
         key: LimitKey,
-        /// The limit.
         limit: usize,
     },
 }

@@ -107,7 +107,6 @@ impl BlockPool {
 }
 
 impl Block {
-    /// The records.
     pub fn records(&self) -> &[u8] {
         &self.bytes[..self.len]
     }

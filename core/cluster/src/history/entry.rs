@@ -57,7 +57,6 @@ impl Change {
 pub struct HistoryEntry {
     /// The time in Unix milliseconds.
     pub at_ms: u64,
-    /// The service.
     pub service: DataInfoId,
     /// The published address, or the start of a value that has none.
     pub address: String,
@@ -103,7 +102,6 @@ pub struct OperatorCommand {
 pub enum Note {
     /// A change of an override.
     Override(Box<HistoryEntry>),
-    /// An operator's command.
     Command(OperatorCommand),
 }
 
@@ -112,9 +110,7 @@ pub enum Note {
 pub struct HistoryFilter {
     /// The name of the service.
     pub service: Option<String>,
-    /// Its group.
     pub group: Option<String>,
-    /// Its instance id.
     pub instance_id: Option<String>,
     /// The published address or the client's.
     pub address: Option<AddressFilter>,

@@ -16,7 +16,6 @@ const COPY_VERSION_LEAD: i64 = 1_000 << 15;
 /// The newest entries that match a filter, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryPage {
-    /// The entries.
     pub entries: Vec<HistoryEntry>,
     /// Whether older entries match too.
     pub is_truncated: bool,

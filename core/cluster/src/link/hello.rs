@@ -26,7 +26,6 @@ pub struct NodeIdentity {
     pub name: Box<str>,
     /// The incarnation of the process.
     pub incarnation: u64,
-    /// The node's roles.
     pub roles: Roles,
     /// The supported protocol versions.
     pub protocols: ProtocolRange,
@@ -190,7 +189,6 @@ pub enum DialTarget {
     Address(Box<str>),
     /// A specific node, and its incarnation if known.
     Node {
-        /// The node id.
         node: NodeId,
         /// The expected incarnation.
         incarnation: Option<u64>,
@@ -237,7 +235,6 @@ pub struct Hello {
     /// The node that the sender expects. The dialed node responds with the dialer's id.
     #[serde(rename = "meant")]
     pub target: DialTarget,
-    /// The purpose of the link.
     pub purpose: LinkPurpose,
     /// The highest connection stamp that the sender has issued or observed.
     pub highest_stamp: u64,

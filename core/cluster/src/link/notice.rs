@@ -24,7 +24,6 @@ impl LinkNotice {
     /// The topic of all these notices.
     pub const TOPIC: LinkTopic = LinkTopic(u16::MAX);
 
-    /// Encodes the notice.
     pub fn encode(&self) -> Vec<u8> {
         serialized(self)
     }

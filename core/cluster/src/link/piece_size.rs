@@ -20,7 +20,6 @@ impl Default for PieceSize {
 }
 
 impl PieceSize {
-    /// The size in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

@@ -71,7 +71,6 @@ pub enum LinkRefusal {
     /// The link reached a node other than its target.
     #[error("expected {expected}, but reached {name}, which is node {:016x} (incarnation {incarnation:016x})", .actual.0)]
     WrongPeer {
-        /// The target.
         expected: DialTarget,
         /// The id of the node that was reached.
         actual: NodeId,
@@ -179,7 +178,6 @@ pub enum LinkRefusalReason {
 }
 
 impl LinkRefusalReason {
-    /// All reasons.
     pub const ALL: [Self; 12] = [
         Self::Protocol,
         Self::Timeout,

@@ -28,7 +28,6 @@ pub use zones::NodeZones;
 /// The target assignment of one slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TargetAssignment {
-    /// The target owner.
     pub owner: NodeId,
     /// The target replicas, starting with the first replica.
     pub replicas: Vec<NodeId>,

@@ -19,34 +19,14 @@ use rollcall_protocol::model::names::{Incarnation, NodeId, mix};
 #[serde(rename = "Change")]
 pub enum TableChange {
     /// Sets a node's state.
-    State {
-        /// The node.
-        node: NodeId,
-        /// Its new state.
-        state: NodeState,
-    },
+    State { node: NodeId, state: NodeState },
     /// Adds a node as an asynchronous replica of these slots.
-    Follow {
-        /// The node.
-        node: NodeId,
-        /// The slots.
-        slots: Vec<Slot>,
-    },
+    Follow { node: NodeId, slots: Vec<Slot> },
     /// Makes a node a learner of these slots: it catches up with the owner to become the first
     /// replica. It may already be a follower.
-    Learn {
-        /// The node.
-        node: NodeId,
-        /// The slots.
-        slots: Vec<Slot>,
-    },
+    Learn { node: NodeId, slots: Vec<Slot> },
     /// Removes a node's replica of these slots: a learner that is not needed, or a surplus replica.
-    Release {
-        /// The node.
-        node: NodeId,
-        /// The slots.
-        slots: Vec<Slot>,
-    },
+    Release { node: NodeId, slots: Vec<Slot> },
     /// Owners report that learners are in sync. The owners already wait for them, and they become
     /// first replicas.
     #[serde(rename = "Level")]
@@ -66,12 +46,10 @@ pub enum TableChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Level")]
 pub struct InSyncReport {
-    /// The slot.
     pub slot: Slot,
     /// The slot's ownership epoch.
     #[serde(rename = "counter")]
     pub epoch: Epoch,
-    /// The learner that is in sync.
     pub learner: NodeId,
     /// The learner's incarnation. A later incarnation has none of the data.
     pub incarnation: Incarnation,
@@ -84,7 +62,6 @@ pub struct InSyncReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Complete")]
 pub struct TakeoverReport {
-    /// The slot.
     pub slot: Slot,
     /// The slot's ownership epoch.
     #[serde(rename = "counter")]

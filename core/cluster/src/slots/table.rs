@@ -54,11 +54,8 @@ pub enum NodeState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Node")]
 pub struct SlotTableNode {
-    /// The node id.
     pub id: NodeId,
-    /// The node's incarnation.
     pub incarnation: Incarnation,
-    /// The node's roles.
     pub roles: Roles,
     /// The node's relative share of the slots: its number of data cores.
     pub weight: u16,
@@ -74,9 +71,7 @@ pub struct SlotTableNode {
 /// refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionNode {
-    /// The session's node.
     pub node: NodeId,
-    /// The session's incarnation.
     pub incarnation: Incarnation,
 }
 
@@ -95,7 +90,6 @@ pub struct SlotFollower {
 /// A node that had a slot when it went down, and may still have the data when it returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PreviousReplica {
-    /// The node.
     pub node: NodeId,
     /// How much of the data it had.
     #[serde(rename = "has")]
@@ -182,17 +176,14 @@ pub enum InvalidSlotTable {
 }
 
 impl TableVersion {
-    /// Returns the version of the next table.
     pub fn next(self) -> Self {
         Self { number: self.number.saturating_add(1), ..self }
     }
 }
 
 impl Epoch {
-    /// The first epoch.
     pub const FIRST: Self = Self(1);
 
-    /// Returns the next epoch.
     pub fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
@@ -336,7 +327,6 @@ impl SlotTable {
         Self::new(version, nodes, sessions, rows.collect())
     }
 
-    /// Returns the table's version.
     pub fn version(&self) -> TableVersion {
         self.version
     }

@@ -10,7 +10,6 @@ use rollcall_protocol::support::address_key::AddressKey;
 /// One claim to check.
 #[derive(Clone, Debug)]
 pub struct PasswordJob<Signal> {
-    /// The claim.
     pub claim: PasswordClaim,
     /// Its first sender.
     pub address: IpAddr,

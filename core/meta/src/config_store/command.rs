@@ -27,27 +27,17 @@ pub enum ConfigCondition {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigCommand {
     /// Adds or replaces an entry, or the gray version of the same name. The others stay as they are.
-    Put {
-        /// The entry.
-        entry: Arc<ConfigEntry>,
-        /// The condition.
-        expected: ConfigCondition,
-    },
+    Put { entry: Arc<ConfigEntry>, expected: ConfigCondition },
     /// Removes an entry, if there is one. As in Nacos, its gray versions stay.
-    Remove {
-        /// Its key.
-        key: ConfigKey,
-    },
+    Remove { key: ConfigKey },
     /// Removes an entry that must have a certain content.
     RemoveIf {
-        /// Its key.
         key: ConfigKey,
         /// The MD5 of that content.
         md5: Name,
     },
     /// Adds several entries.
     PutAll {
-        /// The entries.
         entries: Vec<Arc<ConfigEntry>>,
         /// Whether they replace existing entries. Otherwise those stay as they are.
         overwrite: bool,
@@ -56,16 +46,12 @@ pub enum ConfigCommand {
     Gray {
         /// The key of its entry.
         key: ConfigKey,
-        /// Its name.
         name: Name,
-        /// The condition.
         expected: ConfigCondition,
-        /// The change.
         change: GrayChange,
     },
     /// Removes an entry and its gray versions. Since link protocol 9.
     RemoveWithGray {
-        /// Its key.
         key: ConfigKey,
         /// The condition for the ordinary version.
         expected: ConfigCondition,

@@ -24,7 +24,6 @@ pub struct ConfigAttributes {
     pub kind: Name,
     /// The application that the entry belongs to.
     pub app: Name,
-    /// A description.
     pub description: Name,
 }
 
@@ -35,7 +34,6 @@ pub struct KeptAttributes {
     pub kind: bool,
     /// The application.
     pub app: bool,
-    /// The description.
     pub description: bool,
     /// The search labels.
     pub tags: bool,
@@ -214,12 +212,10 @@ impl ConfigEntry {
             || self.record.content.len() > limits::CONFIG_OLDER_CONTENT_BYTES_MAX
     }
 
-    /// The key.
     pub fn key(&self) -> &ConfigKey {
         &self.key
     }
 
-    /// The content.
     pub fn content(&self) -> &Arc<str> {
         &self.record.content
     }
@@ -244,7 +240,6 @@ impl ConfigEntry {
         &self.record.attributes.app
     }
 
-    /// The description.
     pub fn description(&self) -> &str {
         &self.record.attributes.description
     }

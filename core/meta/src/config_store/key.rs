@@ -98,7 +98,6 @@ impl ConfigKey {
         }
     }
 
-    /// The group.
     pub fn group(&self) -> &str {
         &self.group
     }

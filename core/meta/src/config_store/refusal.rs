@@ -23,7 +23,6 @@ pub enum ConfigRefusal {
     /// A part of the command is too large.
     #[error("{part} of {bytes} bytes: limit is {limit}")]
     TooLarge {
-        /// The part.
         part: ConfigPart,
         /// Its size.
         bytes: usize,
@@ -88,13 +87,11 @@ pub enum ConfigRefusal {
 pub enum ConfigPart {
     /// The content of an entry.
     Content,
-    /// Its key.
     Key,
     /// Its type.
     Kind,
     /// Its application name.
     App,
-    /// Its description.
     Description,
     /// An MD5.
     Md5,
@@ -104,7 +101,6 @@ pub enum ConfigPart {
     Tags,
     /// Its encrypted data key.
     DataKey,
-    /// The addresses of a beta.
     BetaAddresses,
 }
 

@@ -41,7 +41,6 @@ pub struct ConfigVersion {
 /// A [`ConfigVersion`] without content.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionSummary {
-    /// The version's id.
     pub id: u64,
     /// The entry's key.
     pub key: ConfigKey,

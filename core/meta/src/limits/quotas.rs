@@ -16,11 +16,9 @@ pub struct ValueAmount {
 
 /// The quota of persistent instances.
 pub const QUOTA_INSTANCES: ValueAmount = ValueAmount { count: 100_000, bytes: 160 << 20 };
-/// The quota of overrides.
 pub const QUOTA_OVERRIDES: ValueAmount = ValueAmount { count: 20_000, bytes: 40 << 20 };
 /// The quota of service settings.
 pub const QUOTA_SERVICES: ValueAmount = ValueAmount { count: 20_000, bytes: 40 << 20 };
-/// The quota of namespaces.
 pub const QUOTA_NAMESPACES: ValueAmount = ValueAmount { count: 10_000, bytes: 20 << 20 };
 /// The quota of access keys.
 pub const QUOTA_KEYS: ValueAmount = ValueAmount { count: ACCESS_KEYS_MAX, bytes: 64 << 20 };

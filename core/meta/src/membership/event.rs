@@ -33,12 +33,7 @@ pub enum Event {
     /// An operator started or stopped the meta role on this node.
     MetaRole(bool),
     /// A node renewed its lease.
-    LeaseRenewed {
-        /// The node.
-        node: NodeId,
-        /// Its incarnation.
-        incarnation: u64,
-    },
+    LeaseRenewed { node: NodeId, incarnation: u64 },
     /// A node sent its health report.
     Report(NodeId, HealthReport),
     /// A leader sent the health of the cluster.
@@ -51,21 +46,18 @@ pub enum Event {
     ControlLinks(Vec<NodeId>),
     /// A node's process has exited: its kernel has closed its connections, and its port refuses new ones.
     PeerExited {
-        /// The node.
         node: NodeId,
         /// The incarnation that was listed when the links closed.
         incarnation: u64,
     },
     /// The result of [`Action::ProbePorts`].
     PortProbed {
-        /// The node.
         node: NodeId,
         /// Whether its ports refuse connections, or a firewall does.
         is_closed: bool,
     },
     /// The reply to [`Action::ProbeCore`].
     CoreProbed {
-        /// The core.
         core: CoreId,
         /// Its data links that are up.
         links: Vec<PeerSilence>,
@@ -74,7 +66,6 @@ pub enum Event {
     CoreStores(CoreId, StoredAmount),
     /// The memory figures of a core that was probed.
     CoreMemory {
-        /// The core.
         core: CoreId,
         /// The budget that it shares with the other cores.
         clients: ClientMemory,
@@ -114,7 +105,6 @@ pub enum Action {
         source: Source,
         /// The id for the result.
         proposal: ProposalId,
-        /// The command.
         command: ClusterCommand,
     },
     /// Start polling the meta nodes for the log after this index.

@@ -27,11 +27,9 @@ use rollcall_protocol::model::names::{CoreId, Name, NodeId};
 pub struct HealthReport {
     /// The sender's incarnation.
     pub incarnation: u64,
-    /// Its name.
     pub name: Name,
     /// Its advertised cluster address.
     pub address: Box<str>,
-    /// Its roles.
     pub roles: Roles,
     /// Whether it can serve.
     pub is_ready: bool,
@@ -70,7 +68,6 @@ impl HealthReport {
 pub struct SilentPeer {
     /// The peer.
     pub node: NodeId,
-    /// Its incarnation.
     pub incarnation: u64,
     /// The time since all links last worked.
     pub silent_for: Duration,
@@ -99,9 +96,7 @@ pub struct HealthSummary {
 /// A node that is unready, degraded or lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnhealthyNode {
-    /// The node id.
     pub id: NodeId,
-    /// The node name.
     pub name: Name,
     /// Its advertised cluster address.
     pub address: Box<str>,

@@ -14,7 +14,6 @@ use super::record::{Entry, Override, Scope};
 /// One published value that has an address, as consumers see it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EffectiveInstance {
-    /// The address.
     pub address: InstanceAddress,
     /// The fields and metadata with the override applied. The protect threshold is not applied.
     pub instance: Instance,

@@ -15,9 +15,7 @@ use super::record::{Author, Override, Scope};
 /// A decision to end an entry.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ending {
-    /// The service.
     pub service: DataInfoId,
-    /// The address of the instance.
     pub address: InstanceAddress,
     /// Why the entry ends.
     pub reason: EndReason,

@@ -58,13 +58,11 @@ pub enum Scope {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Author {
-    /// An operator.
     Operator,
     /// A client without a key.
     Anonymous,
     /// A client with a key or a certificate.
     Key {
-        /// Its name.
         name: Arc<str>,
         /// The generation of the key; `None` for a certificate.
         generation: Option<u64>,

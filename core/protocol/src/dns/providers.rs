@@ -51,10 +51,8 @@ pub(super) struct DnsText {
     pub(super) zone: ZoneKey,
 }
 
-/// The host of a provider.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProviderHost {
-    /// An IP address.
     Address(IpAddr),
     /// An encoded host name, in lower case.
     Name(Box<[u8]>),

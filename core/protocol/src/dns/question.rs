@@ -51,14 +51,12 @@ pub(super) struct Edns {
 pub enum InvalidQuestion<'a> {
     /// Send nothing. Two servers that respond to each other's responses would loop forever.
     Ignore,
-    /// Respond with an error.
     Respond(QueryEcho<'a>, QueryError),
 }
 
 /// Why a query is not answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueryError {
-    /// The code of the response.
     pub code: ResponseCode,
     /// The reason, for the log.
     pub reason: &'static str,

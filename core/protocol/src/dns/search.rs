@@ -9,7 +9,6 @@ use super::names::hash;
 use crate::limits;
 use crate::model::names::DataInfoId;
 
-/// A name to search for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum NameSearch {
     /// A service with this name, ignoring case.

@@ -4,6 +4,7 @@
 //! untrusted input: each size is checked against the input before anything is stored, and nesting
 //! and the number of values are bounded. Skipping a value keeps the class, type and reference
 //! tables correct.
+#![warn(missing_docs)]
 
 mod class;
 mod cursor;

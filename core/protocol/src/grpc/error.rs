@@ -127,7 +127,6 @@ pub enum CallError {
     TooLarge {
         /// The announced length.
         bytes: usize,
-        /// The limit.
         limit: usize,
     },
     /// A message was not completed in time.

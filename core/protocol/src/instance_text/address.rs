@@ -65,7 +65,6 @@ impl InstanceAddress {
         }
     }
 
-    /// The port.
     pub fn port(&self) -> u16 {
         self.port
     }

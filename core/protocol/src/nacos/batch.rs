@@ -46,9 +46,7 @@ impl<'de> Visitor<'de> for InstanceBatch {
 pub struct BatchTarget {
     /// The host.
     pub ip: String,
-    /// The port.
     pub port: u16,
-    /// The cluster.
     pub cluster: String,
 }
 

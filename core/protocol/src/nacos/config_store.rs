@@ -19,7 +19,6 @@ use crate::limits;
 pub struct ConfigName {
     /// The name within the group.
     pub data_id: String,
-    /// The group.
     pub group: String,
     /// The namespace.
     pub tenant: String,
@@ -39,7 +38,6 @@ pub struct ListenedConfig {
 pub struct ConfigPublish {
     /// The entry.
     pub name: ConfigName,
-    /// Its content.
     pub content: String,
     /// The MD5 that an existing entry must have.
     pub cas_md5: String,

@@ -49,7 +49,6 @@ pub struct Instance {
     pub ip: String,
     /// Whether the client wrote its IPv6 address in brackets.
     pub has_brackets: bool,
-    /// The port.
     pub port: u16,
     /// The relative share of calls.
     pub weight: f64,
@@ -71,7 +70,6 @@ pub struct Instance {
 pub struct InstanceText<'a> {
     /// The instance's IP address or host name.
     pub host: &'a str,
-    /// The port.
     pub port: u16,
     query: &'a str,
 }

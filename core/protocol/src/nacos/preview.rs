@@ -16,7 +16,6 @@ static REQUEST_ID: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""
 #[derive(Clone, Copy, Debug)]
 pub struct CallPreview<'a> {
     message: &'a [u8],
-    /// Its type.
     pub call_type: CallType,
     /// Whether it changes a persistent instance.
     pub is_persistent: bool,

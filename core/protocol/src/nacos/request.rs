@@ -49,7 +49,6 @@ pub enum NacosRequest<'a> {
     HealthCheck,
     /// Replaces the client's instances of a service.
     Publish {
-        /// The service.
         service: RequestedService<'a>,
         /// All of the client's instances of it.
         instances: SmallVec<[Instance; 1]>,
@@ -71,7 +70,6 @@ pub enum NacosRequest<'a> {
     },
     /// Subscribes to a service, or unsubscribes.
     Subscribe {
-        /// The service.
         service: RequestedService<'a>,
         /// Comma-separated clusters; empty means all.
         clusters: Cow<'a, str>,
@@ -80,7 +78,6 @@ pub enum NacosRequest<'a> {
     },
     /// Reads the instances of a service once.
     Query {
-        /// The service.
         service: RequestedService<'a>,
         /// Comma-separated clusters; empty means all.
         clusters: Cow<'a, str>,
@@ -93,7 +90,6 @@ pub enum NacosRequest<'a> {
     List {
         /// The namespace and group. The name is empty.
         group: NacosService,
-        /// The page to return.
         page: ServicePage,
     },
 }
@@ -136,14 +132,12 @@ pub enum NacosStreamMessage<'a> {
     },
     /// The response to a request of the server.
     Response {
-        /// The id of that request.
         request_id: Cow<'a, str>,
         /// Whether the client accepted it.
         is_accepted: bool,
     },
     /// The response to a push, which does not name that push.
     ResponseWithoutId {
-        /// The kind of the push.
         kind: PushKind,
         /// Whether the client accepted it.
         is_accepted: bool,
@@ -165,7 +159,6 @@ pub enum NacosRequestError {
 }
 
 impl NacosRequestError {
-    /// The Nacos error code.
     pub fn code(&self) -> u16 {
         match self {
             Self::Malformed(_) => 500,
@@ -234,7 +227,6 @@ struct ResponseFields<'a> {
 }
 
 impl<'a> NacosCall<'a> {
-    /// Decodes a call.
     pub fn decode(message: &'a [u8]) -> Result<Self, NacosRequestError> {
         let envelope = RequestEnvelope::read(message).map_err(NacosRequestError::Malformed)?;
         let (request_id, request) = if envelope.kind.starts_with("Config") {

@@ -64,7 +64,6 @@ pub struct NacosHost<'a> {
     pub instance_id: String,
     /// IP address or host name.
     pub ip: Cow<'a, str>,
-    /// Port.
     pub port: u16,
     /// Relative share of the calls.
     pub weight: f64,

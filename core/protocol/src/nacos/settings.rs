@@ -44,7 +44,6 @@ pub enum InstanceCheck {
 /// A change of a service's settings. What it omits stays as it is.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SettingsEdit {
-    /// The protect threshold.
     pub protect_threshold: Option<f64>,
     /// All of the metadata.
     pub metadata: Option<BTreeMap<String, String>>,

@@ -18,7 +18,6 @@ pub enum HeartbeatTimer {
 }
 
 impl HeartbeatTimer {
-    /// All timers.
     pub const ALL: [Self; 3] = [Self::Interval, Self::Unhealthy, Self::Removed];
 
     /// The metadata key that sets the timer, in milliseconds.

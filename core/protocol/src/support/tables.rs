@@ -21,7 +21,6 @@ impl Seed {
         SeededMap::with_hasher(self.hasher())
     }
 
-    /// Returns the hasher for this seed.
     pub fn hasher(self) -> RandomState {
         let Self(seed) = self;
         RandomState::with_seeds(seed, !seed, seed.rotate_left(21), seed.rotate_left(42))

@@ -6,7 +6,6 @@ use rollcall_protocol::machine::Instant;
 
 use crate::limits;
 
-/// The health of a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum JournalHealth {
     Off,

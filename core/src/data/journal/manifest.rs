@@ -96,7 +96,6 @@ impl Manifest {
         })
     }
 
-    /// Decodes a manifest.
     pub fn decode(bytes: &[u8]) -> Result<Self, ManifestError> {
         let (numbers, rest) = decode_framed(MANIFEST_MAGIC, bytes)?.as_chunks::<8>();
         let mut numbers = numbers.iter().map(|number| u64::from_le_bytes(*number));

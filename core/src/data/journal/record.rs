@@ -26,7 +26,6 @@ pub enum JournalEntry<'a> {
     Put {
         /// The version of the datum that includes the publisher.
         version: DatumVersion,
-        /// The service.
         data_info_id: &'a DataInfoId,
         /// The registration.
         publisher: &'a Publisher,
@@ -35,7 +34,6 @@ pub enum JournalEntry<'a> {
     Removed {
         /// The version of the datum without the publisher.
         version: DatumVersion,
-        /// The service.
         data_info_id: &'a DataInfoId,
         /// The removed publisher.
         register_id: &'a RegisterId,
@@ -44,12 +42,7 @@ pub enum JournalEntry<'a> {
     ///
     /// With the version of an unknown service, the shard has dropped the service and all earlier
     /// records of it are void. This is the only case in which order matters.
-    Empty {
-        /// The version of the datum.
-        version: DatumVersion,
-        /// The service.
-        data_info_id: &'a DataInfoId,
-    },
+    Empty { version: DatumVersion, data_info_id: &'a DataInfoId },
     /// No higher version is issued until a higher limit is fsynced.
     VersionLimit {
         /// The highest version that may be issued.
@@ -67,7 +60,6 @@ pub enum Record<'a> {
     Put {
         /// The version of the datum that includes the publisher.
         version: DatumVersion,
-        /// The service.
         service: ServiceParts<'a>,
         /// The registration.
         publisher: PublisherRecord<'a>,
@@ -76,18 +68,12 @@ pub enum Record<'a> {
     Removed {
         /// The version of the datum without the publisher.
         version: DatumVersion,
-        /// The service.
         service: ServiceParts<'a>,
         /// The removed publisher.
         register_id: RegisterIdRef<'a>,
     },
     /// The version of a service. Its publishers, if it has any, are in other records.
-    Empty {
-        /// The version of the datum.
-        version: DatumVersion,
-        /// The service.
-        service: ServiceParts<'a>,
-    },
+    Empty { version: DatumVersion, service: ServiceParts<'a> },
     /// No higher version is issued until a higher limit is fsynced.
     VersionLimit {
         /// The highest version that may be issued.
@@ -106,7 +92,6 @@ pub struct ServiceParts<'a> {
     pub data_id: &'a str,
     /// The tenant.
     pub instance_id: &'a str,
-    /// The group.
     pub group: &'a str,
 }
 

@@ -52,7 +52,6 @@ pub struct Replayed {
 /// The replayed state of one service.
 #[derive(Debug, PartialEq)]
 pub struct ReplayedService {
-    /// The service.
     pub data_info_id: DataInfoId,
     /// The highest version of its records.
     pub version: DatumVersion,
@@ -63,7 +62,6 @@ pub struct ReplayedService {
 /// A publisher that the journal has both added and removed.
 #[derive(Debug)]
 pub struct RemovedPublisher {
-    /// The service.
     pub data_info_id: DataInfoId,
     pub(crate) register_id: RegisterId,
     /// The highest precedence that it had.

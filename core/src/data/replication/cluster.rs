@@ -36,7 +36,6 @@ use crate::limits;
 /// Identifies a shard within the cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct ShardIdentity {
-    /// This node and core.
     pub me: NodeCore,
     /// The incarnation of this process.
     pub incarnation: Incarnation,

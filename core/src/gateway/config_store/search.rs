@@ -19,7 +19,6 @@ pub struct ConfigFilter<'a> {
     pub is_blur: bool,
     /// The namespace; empty for the default one.
     pub namespace: &'a str,
-    /// The group.
     pub group: &'a str,
     /// The dataId.
     pub data_id: &'a str,

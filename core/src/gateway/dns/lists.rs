@@ -19,7 +19,6 @@ use crate::limits;
 /// A subscription to the JSON list of a service that must begin or end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscriptionChange {
-    /// The service.
     pub service: DataInfoId,
     /// The id of the subscription. It is never reused.
     pub id: RegisterId,

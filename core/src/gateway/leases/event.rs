@@ -25,7 +25,6 @@ pub enum LeaseEvent {
         ticket: u64,
         /// The client.
         caller: Caller,
-        /// The request.
         request: LeaseRequest,
     },
     /// A message arrived from another core or node.
@@ -83,7 +82,6 @@ pub enum LeaseEffect {
     Publish {
         /// Identifies the result.
         number: u64,
-        /// The lease.
         key: Arc<LeaseKey>,
         /// The caller whose permission the registration depends on.
         holder: Caller,
@@ -96,7 +94,6 @@ pub enum LeaseEffect {
     },
     /// Have the session publish a lease again if it is not listed. This has no result.
     Check {
-        /// The lease.
         key: Arc<LeaseKey>,
         /// The caller whose permission the registration depends on.
         holder: Caller,
@@ -107,7 +104,6 @@ pub enum LeaseEffect {
     },
     /// Remove the registration of a lease.
     Remove {
-        /// The lease.
         key: Arc<LeaseKey>,
         /// The caller that published it.
         holder: Caller,

@@ -66,7 +66,6 @@ impl LeaseKey {
         &self.client
     }
 
-    /// The service.
     pub fn service(&self) -> &DataInfoId {
         &self.service
     }

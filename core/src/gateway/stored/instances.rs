@@ -36,7 +36,6 @@ impl InstanceRecord {
         author.is_some_and(|author| !author.may_publish(guard, &service))
     }
 
-    /// The name of its key.
     pub(super) fn key_name(&self) -> Option<&str> {
         self.author.as_ref().and_then(Author::name)
     }

@@ -30,9 +30,7 @@ pub enum StoredChange {
     Deregister(PersistentInstance),
     /// Changes fields of the instance at this address.
     Edit(PersistentInstance, InstanceEdit),
-    /// Changes the settings of a service.
     EditSettings(DataInfoId, SettingsEdit),
-    /// Removes the settings of a service.
     RemoveSettings(DataInfoId),
 }
 
@@ -71,9 +69,7 @@ impl StoredChange {
 pub struct StoredWrite {
     /// The client.
     pub author: Author,
-    /// Its address.
     pub address: IpAddr,
-    /// The change.
     pub change: StoredChange,
 }
 

@@ -12,10 +12,8 @@ use super::paged_slab::PagedSlab;
 use crate::limits;
 use crate::session::response::ReplyTo;
 
-/// A client connection.
 #[derive(Debug)]
 pub struct ClientConnection {
-    /// The id of the connection.
     pub connect_id: ConnectId,
     /// The accept time, on the clock that orders registrations.
     pub stamp: u64,

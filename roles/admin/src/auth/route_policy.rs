@@ -42,7 +42,6 @@ impl RoutePolicy {
     pub(crate) const VITAL: Self =
         Self { required_role: AdminRole::Nothing, urgency: Urgency::Vital, ..Self::READ };
 
-    /// The policy of a change.
     pub(crate) fn change(required_role: AdminRole) -> Self {
         Self { required_role, is_change: true, ..Self::READ }
     }

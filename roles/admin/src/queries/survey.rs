@@ -67,7 +67,6 @@ pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<
     json.ok()
 }
 
-/// The results of a survey.
 pub(crate) struct SurveyResults<T> {
     /// Each result with its node's name, which is empty on a standalone node.
     pub(crate) by_node: Vec<(Name, T)>,

@@ -37,7 +37,6 @@ pub enum Port {
     Http,
     /// The port for other nodes.
     Links,
-    /// The DNS port.
     Dns,
 }
 

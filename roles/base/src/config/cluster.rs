@@ -92,7 +92,6 @@ impl ClusterConfig {
         self.secret_file.is_some() || self.secret_value.is_some()
     }
 
-    /// The cluster's name.
     pub fn name(&self) -> &str {
         self.name.as_deref().unwrap_or(UNNAMED)
     }

@@ -75,7 +75,6 @@ pub enum ConfigError {
     Unresolved(String),
 }
 
-/// The origin of a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettingOrigin {
     /// A configuration file.

@@ -7,7 +7,6 @@ use serde::{Serialize, Serializer};
 
 use super::items;
 
-/// A list of networks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkList(pub Networks);
 

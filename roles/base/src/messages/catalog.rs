@@ -45,7 +45,6 @@ pub enum CatalogQuery {
     Subscribers {
         /// The service whose subscribers are listed.
         service: DataInfoId,
-        /// The page to return.
         page: NacosPage,
         /// Whether subscribers on other nodes are left out.
         is_this_node_only: bool,
@@ -100,7 +99,6 @@ impl CatalogQuery {
 /// Selects services for the catalog.
 #[derive(Debug)]
 pub struct ServiceSearch {
-    /// The namespace to search.
     pub namespace: String,
     /// The pattern that the group must match.
     pub group: NamePattern,
@@ -110,7 +108,6 @@ pub struct ServiceSearch {
     pub skips_empty: bool,
     /// Whether the response includes the instances of each service.
     pub has_instances: bool,
-    /// The page to return.
     pub page: NacosPage,
 }
 
@@ -125,7 +122,6 @@ pub struct InstanceSearch {
     pub healthy: Option<bool>,
     /// Selects enabled or disabled instances.
     pub enabled: Option<bool>,
-    /// The page to return.
     pub page: NacosPage,
 }
 
@@ -145,7 +141,6 @@ pub enum MemberSelection {
 /// A change of what is stored about a namespace.
 #[derive(Debug)]
 pub enum NamespaceChange {
-    /// Creates the namespace.
     Create(NamespaceInfo),
     /// Replaces its display name and description.
     Edit(NamespaceInfo),
@@ -184,7 +179,6 @@ pub enum ToolErrorCode {
 }
 
 impl ToolErrorCode {
-    /// An error with this code.
     pub fn error(self, message: impl Into<String>) -> ToolError {
         let kind = match self {
             Self::NoService | Self::NoNamespace => RefusalKind::NotFound,

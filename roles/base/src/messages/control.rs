@@ -146,7 +146,6 @@ pub struct OverrideRequest {
     pub caller: Caller,
     /// The service of the instance.
     pub service: DataInfoId,
-    /// The address of the instance.
     pub address: InstanceAddress,
     /// The change to apply.
     pub change: OverrideChange,

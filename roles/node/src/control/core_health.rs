@@ -61,7 +61,6 @@ impl CoreHealth {
         Some(load)
     }
 
-    /// Returns the cores to probe.
     pub(super) fn probe(&mut self, now: Instant) -> Vec<CoreId> {
         self.update(now);
         self.watch.probe(now)

@@ -35,7 +35,6 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a change of the meta nodes may take.
 const META_CHANGE_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// A request and the node that it is for.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct NodeRequest {
     #[serde(rename = "of")]

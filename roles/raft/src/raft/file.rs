@@ -139,7 +139,6 @@ impl RaftFile {
         })
     }
 
-    /// The path of the file.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }

@@ -128,14 +128,12 @@ pub(crate) enum RaftResponse {
     RemoveVoter(Result<(), Declined>),
 }
 
-/// A chunk of a snapshot.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct RaftSnapshotChunk {
     pub(crate) vote: Vote,
     pub(crate) meta: RaftSnapshotMeta,
     /// The length of the whole snapshot.
     pub(crate) total: u64,
-    /// The offset of this chunk.
     pub(crate) offset: u64,
     #[serde(with = "serde_bytes")]
     pub(crate) bytes: Vec<u8>,

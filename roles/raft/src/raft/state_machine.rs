@@ -159,7 +159,6 @@ impl ClusterStateMachine {
     }
 }
 
-/// Decodes a snapshot.
 fn decode_snapshot(
     file: &RaftFile,
     meta: RaftSnapshotMeta,

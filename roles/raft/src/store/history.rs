@@ -43,7 +43,6 @@ pub struct HistoryRetention {
 /// One record of a stored version, on its way to a node that lacks it.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct VersionBytes {
-    /// The version's id.
     pub id: u64,
     /// The number of the record, from 0.
     pub number: u32,

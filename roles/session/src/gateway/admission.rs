@@ -21,7 +21,6 @@ pub type SharedAdmission = Rc<RefCell<AdmissionControl<HeldRequest>>>;
 pub enum HeldRequest {
     /// A Bolt frame, with its connection.
     Bolt(ConnectId, Box<[u8]>),
-    /// A gRPC call.
     Grpc(HeldCall),
     /// A task that handles an HTTP request. Dropping the sender refuses it.
     Task(oneshot::Sender<()>),

@@ -43,7 +43,6 @@ pub(super) fn rollcall(words: &[&str]) -> io::Result<Command> {
     Ok(command)
 }
 
-/// The nodes of the demo.
 pub(super) struct DemoNodes {
     nodes: Vec<(Ipv4Addr, Process)>,
     /// The admin token. A browser needs it, and commands on this host do not.

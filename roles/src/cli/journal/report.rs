@@ -44,7 +44,6 @@ impl fmt::Display for JournalReport {
 }
 
 impl JournalReport {
-    /// The report as JSON.
     pub fn json(&self) -> String {
         let cores = self.shards.iter().map(|shard| {
             let segments = shard.segments.iter().map(|it| {

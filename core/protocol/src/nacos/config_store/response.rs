@@ -66,7 +66,6 @@ impl ConfigResponseKind {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct QueriedConfig<'a> {
-    /// The content.
     pub content: &'a str,
     /// Its MD5.
     pub md5: &'a str,

@@ -20,7 +20,6 @@ const NOT_IN_NAMES: [char; 7] = ['@', '#', '$', '%', '^', '&', '*'];
 pub struct NamespaceInfo {
     /// The display name.
     pub name: String,
-    /// The description.
     pub description: Option<String>,
 }
 

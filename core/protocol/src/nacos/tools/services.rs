@@ -21,7 +21,6 @@ const UNUSED_PORT: u16 = 80;
 pub struct ServiceView<'a> {
     /// Its name.
     pub id: &'a DataInfoId,
-    /// Its settings.
     pub settings: ServiceSettings,
     /// Its instances, with their overrides applied.
     pub instances: &'a [Instance],

@@ -8,7 +8,6 @@ pub(super) const FORMAT: u16 = 3;
 /// checksum.
 pub(super) const HEADER_BYTES: usize = 56;
 
-/// The header of a segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SegmentHeader {
     /// The id of the cluster that the data belongs to.
@@ -60,7 +59,6 @@ pub enum HeaderError {
         "the segment belongs to cluster {cluster:016x}, not {expected:016x}: give this node its own data directory"
     )]
     OtherCluster {
-        /// The cluster in the header.
         cluster: u64,
         /// The expected cluster.
         expected: u64,

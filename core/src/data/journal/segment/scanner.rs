@@ -33,7 +33,6 @@ pub enum Scanned<'a> {
     Record {
         /// The offset of its batch.
         offset: u64,
-        /// The record.
         record: Record<'a>,
     },
     /// Unreadable bytes that are followed by intact ones.
@@ -68,7 +67,6 @@ pub enum Tail {
     },
 }
 
-/// The kind of damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DamageKind {
     /// The segment header is damaged.

@@ -145,7 +145,6 @@ fn fingerprint(record: &Record<'_>) -> u64 {
     hasher.finish()
 }
 
-/// The result of a scan.
 #[derive(Debug, PartialEq)]
 struct ScanResult {
     records: Vec<(usize, u64)>,

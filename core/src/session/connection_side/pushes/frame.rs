@@ -26,7 +26,6 @@ pub struct PushSuffix {
 /// A push without protocol framing.
 #[derive(Debug)]
 pub struct PushContent {
-    /// The topic.
     pub key: TopicKey,
     /// The version of the body.
     pub version: DatumVersion,

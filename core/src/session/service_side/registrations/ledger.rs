@@ -67,7 +67,6 @@ pub(super) struct ClaimLedger {
     services: SeededMap<DataInfoId, ServiceRegistrations>,
     /// The same services in ring order.
     index: ServiceIndex,
-    /// The claims by connection.
     by_connection: SeededMap<ConnectId, ClaimSet>,
     /// The ledger's share of the node's memory budget.
     share: BudgetShare,

@@ -54,7 +54,6 @@ pub(super) struct ShardEnd {
     pub(super) is_sealed: bool,
 }
 
-/// The segments of a shard.
 struct ShardSegments {
     manifest: Manifest,
     /// The manifest is intact and all its segments exist.

@@ -82,7 +82,6 @@ enum SurvivingPart {
     Everything,
 }
 
-/// An action in the scenario.
 enum ScenarioAction {
     Publish(usize, usize, ZoneName),
     Republish(usize, usize),

@@ -26,7 +26,6 @@ const DEGRADED_WINDOW: Duration = Duration::from_millis(500);
 /// The latest version of each service.
 pub(super) type ServiceVersions = Vec<Option<i64>>;
 
-/// The kind of crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CrashKind {
     Process,

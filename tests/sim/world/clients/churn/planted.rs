@@ -13,7 +13,6 @@ use super::ConnectionKey;
 use crate::world::journals::JournalDisk;
 use crate::world::nodes::SimWorld;
 
-/// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PlantedBug {
     /// Closing an old connection removes what its client registered on the next one.

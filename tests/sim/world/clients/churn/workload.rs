@@ -23,7 +23,6 @@ const SETTLING_TICKS: u32 = 200;
 const CALM: Duration = Duration::from_secs(75);
 /// So short that the node closes some connections before they end in other ways.
 const DRAIN: Duration = Duration::from_millis(200);
-/// The name of a zone.
 pub(super) type ZoneName = &'static str;
 
 const ZONES: [ZoneName; 2] = ["zone-a", "zone-b"];
