@@ -83,8 +83,12 @@ impl<P: RaftPeers> RaftNode<P> {
         self.one_at_a_time(async {
             let current = self.metrics.borrow().0.membership_config.clone();
             let voters: BTreeSet<_> = current.voter_ids().filter(|it| *it != id).collect();
-            if voters.is_empty() || id == self.me {
+            if voters.is_empty() {
                 return Err(Declined::LastVoter);
+            }
+            // Its handover has not succeeded yet, and the caller repeats it.
+            if id == self.me {
+                return Err(Declined::Busy);
             }
             let (name, address) = (self.peers.name_of(NodeId(id)), self.address_of(id));
             let change = if current.membership().learner_ids().any(|it| it == id) {

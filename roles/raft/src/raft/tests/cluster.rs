@@ -6,6 +6,7 @@ use rollcall_meta_core::consensus::{Leadership, NotCommitted};
 use rollcall_protocol::model::names::NodeId;
 
 use super::world::{address, run};
+use crate::raft::network::Declined;
 
 #[test]
 fn commands_of_all_nodes_have_one_order_everywhere() {
@@ -220,6 +221,18 @@ fn a_removed_leader_hands_over_and_any_node_can_remove_a_dead_voter() {
         assert!(taken_out.is_ok(), "{taken_out:?}");
         world.voters(next, &[next, follows[1]]).await;
         world.commit(follows[1]).await;
+    });
+}
+
+#[test]
+fn a_leader_whose_handover_has_failed_is_not_taken_for_the_last_voter() {
+    run(|world| async move {
+        let leader = world.bootstrap_cluster(3).await;
+
+        let declined = world.node(leader).on_remove_voter(leader).await;
+
+        // A stall can cost the leader its lease. `remove_voter` tries again after either response.
+        assert!(matches!(declined, Err(Declined::Busy | Declined::NotLeader(_))), "{declined:?}");
     });
 }
 
