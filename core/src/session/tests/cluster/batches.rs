@@ -152,9 +152,15 @@ fn a_resync_has_a_proposed_batch_whole_and_outdates_its_refusal() {
     fixture.send_batch(&[("a", "y"), ("b", "y")], &[ID]);
     let (first, _) = fixture.batch();
 
-    assert_eq!(fixture.resynced_ids(), ["a", "b"].map(RegisterId::new));
+    fixture.row.is_clean_takeover = false;
+    fixture.hand_over(None);
+    let (second, _) = fixture.batch();
+    let resync = fixture.take_resync().expect("it has claims");
     fixture.decide(first, BatchVerdict::Refused(OwnerLimit::Zones));
 
+    let ids = Vec::from_iter(resync.claims.iter().map(|(_, claim)| claim.register_id.clone()));
+    assert_eq!(ids, ["a", "b"].map(RegisterId::new));
+    assert_ne!(second, first);
     assert_eq!(fixture.outcomes, []);
 }
 
