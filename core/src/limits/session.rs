@@ -61,6 +61,8 @@ pub const DEGRADED_PUBLISHERS_PER_MS: usize = 128;
 pub const DEGRADED_PUBLISHERS_PER_TURN: usize = 1024;
 /// Interval at which degraded lists are compared with the shard's copies and the owners' lists.
 pub const DEGRADED_SCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a node that has a list waits for a newer copy before it builds the first degraded list.
+pub const DEGRADED_COPY_TIMEOUT: Duration = Duration::from_millis(500);
 /// An owner that has answered for this long replaces a degraded list even if it lacks a local
 /// change.
 pub const DEGRADED_AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);

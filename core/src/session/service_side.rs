@@ -45,7 +45,7 @@ use crate::data::Data;
 use crate::limits;
 use crate::query::topic::Projection;
 use cluster::{PeerInput, SessionCluster, SessionClusterHandler};
-use degraded::DegradedHandler;
+use degraded::{DegradedHandler, WantedCopy};
 use interests::{Interests, ListRules};
 use refreshes::RefreshHandler;
 pub(super) use state::ServiceSide;
@@ -281,12 +281,17 @@ impl ServiceHandler<'_> {
             interest_actions: &mut side.interest_actions,
         };
         handler.handle_timeout();
-        for (id, is_first) in std::mem::take(&mut self.side.degraded.wanted_copies) {
-            if let Some(mut cluster) = self.cluster() {
-                if is_first {
+        for (id, wanted) in std::mem::take(&mut self.side.degraded.wanted_copies) {
+            let Some(mut cluster) = self.cluster() else {
+                break;
+            };
+            match wanted {
+                WantedCopy::Missing => {
                     cluster.cluster.list_requests.forget_copies(&id);
+                    cluster.request_copies(&id, Fallback::AnyCopy);
                 }
-                cluster.request_copies(&id, Fallback::AnyCopy);
+                WantedCopy::StillMissing => cluster.request_copies(&id, Fallback::AnyCopy),
+                WantedCopy::Newer => cluster.request_remote_copies(&id),
             }
         }
         self.perform_registration_actions();

@@ -276,6 +276,14 @@ impl SessionClusterHandler<'_> {
         }
     }
 
+    /// Asks the other nodes of a slot for their copies of a list, even if its owner owes none.
+    pub(super) fn request_remote_copies(&mut self, id: &DataInfoId) {
+        let (table, me) = (Arc::clone(&self.cluster.table), self.context.identity.me.node);
+        for node in table.row(table.slot_of(id)).holders().filter(|&it| it != me) {
+            self.request_copy(id, node);
+        }
+    }
+
     /// Asks all nodes of a slot for the list that they had when pushes were stopped.
     pub(super) fn request_pinned_copies(&mut self, id: &DataInfoId) {
         let table = Arc::clone(&self.cluster.table);

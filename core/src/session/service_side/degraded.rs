@@ -12,7 +12,7 @@
 mod list;
 mod slots;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rollcall_cluster::exchange::{ToData, Token};
 use rollcall_cluster::slots::Slot;
@@ -39,9 +39,32 @@ pub(super) struct DegradedMode {
     /// The services to refresh, each listed once.
     due: BTreeSet<(Instant, DataInfoId)>,
     next_scan: Instant,
-    /// The services that have no list here, so that other nodes must be asked for their copies, and whether for
-    /// the first time.
-    pub(super) wanted_copies: Vec<(DataInfoId, bool)>,
+    /// The services for which other nodes must be asked for their copies.
+    pub(super) wanted_copies: Vec<(DataInfoId, WantedCopy)>,
+    /// When each wait for a newer copy ends, in order.
+    copy_deadlines: VecDeque<(Instant, DataInfoId)>,
+}
+
+/// Why other nodes are asked for their copies of a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WantedCopy {
+    /// This node has no list.
+    Missing,
+    /// No copy has arrived since the first request.
+    StillMissing,
+    /// This node has a list, but may have missed changes before its owner became unreachable.
+    Newer,
+}
+
+/// Whether the last known list has been compared with the copy of another node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Comparison {
+    #[default]
+    Due,
+    /// The copies are requested. No list is built meanwhile, and so no client is answered.
+    Waiting,
+    /// A copy has arrived, or the wait has timed out.
+    Done,
 }
 
 #[derive(Debug, Default)]
@@ -60,6 +83,7 @@ struct DegradedService {
     is_withheld: bool,
     /// When other nodes were first asked for their copies. The request is repeated until one arrives.
     asked_at: Option<Instant>,
+    comparison: Comparison,
     /// When the owner first answered with a version above the overlay's.
     answered_at: Option<Instant>,
 }
@@ -146,7 +170,9 @@ impl DegradedMode {
 
     /// Offers another node's copy as the last known list.
     pub(super) fn on_copy(&mut self, id: &DataInfoId, version: DatumVersion, copy: &Publishers) {
-        self.schedule(id).list.offer(ListSource::View, version, copy);
+        let service = self.schedule(id);
+        service.list.offer(ListSource::View, version, copy);
+        service.comparison = Comparison::Done;
     }
 
     /// Notes that an owner sent something about a service.
@@ -174,7 +200,19 @@ impl DegradedMode {
             return None;
         }
         let due = self.due.first().map(|&(at, _)| at);
-        Some(due.map_or(self.next_scan, |at| at.min(self.next_scan)))
+        let copy_deadline = self.copy_deadlines.front().map(|&(at, _)| at);
+        [due, copy_deadline, Some(self.next_scan)].into_iter().flatten().min()
+    }
+
+    /// Ends the waits for newer copies that have timed out.
+    fn end_overdue_comparisons(&mut self, now: Instant) {
+        while self.copy_deadlines.front().is_some_and(|&(at, _)| at <= now)
+            && let Some((_, id)) = self.copy_deadlines.pop_front()
+        {
+            if self.services.get(&id).is_some_and(|it| it.comparison == Comparison::Waiting) {
+                self.schedule(&id).comparison = Comparison::Done;
+            }
+        }
     }
 
     fn schedule(&mut self, id: &DataInfoId) -> &mut DegradedService {
@@ -195,6 +233,7 @@ impl DegradedHandler<'_> {
             self.mode.next_scan = now + limits::DEGRADED_SCAN_INTERVAL;
             self.scan();
         }
+        self.mode.end_overdue_comparisons(now);
         let mut work = 0;
         while work < limits::DEGRADED_PUBLISHERS_PER_TURN
             && self.mode.due.first().is_some_and(|&(at, _)| at <= now)
@@ -235,7 +274,10 @@ impl DegradedHandler<'_> {
                 changed.push(id.clone());
                 return true;
             }
-            is_watched || service.is_scheduled || service.list.has_history()
+            is_watched
+                || service.is_scheduled
+                || service.comparison == Comparison::Waiting
+                || service.list.has_history()
         });
         for id in changed {
             self.mode.schedule(&id);
@@ -249,6 +291,9 @@ impl DegradedHandler<'_> {
     /// Applies the local changes to the last known list, shows it, and answers the clients.
     fn rebuild(&mut self, id: &DataInfoId, service: &mut DegradedService, issuer: DegradedIssuer) {
         self.update_base(id, &mut service.list);
+        if self.awaits_newer_copy(id, service) {
+            return;
+        }
         let mut claims = self.shard.persistent_updates(id, service.list.base());
         claims.extend(self.registrations.listable(id).cloned());
         let merged = service.list.merge(claims, self.identity, id, self.shard.list_bytes_max());
@@ -263,6 +308,22 @@ impl DegradedHandler<'_> {
         }
     }
 
+    /// Asks once for the copies of a watched list that this node has. Returns whether it waits for them.
+    fn awaits_newer_copy(&mut self, id: &DataInfoId, service: &mut DegradedService) -> bool {
+        if service.comparison == Comparison::Due
+            && service.list.base().is_some()
+            && self.interests.is_watched(id)
+            && self.mode.slots.reaches_copy(id, self.identity)
+        {
+            service.comparison = Comparison::Waiting;
+            self.mode.wanted_copies.push((id.clone(), WantedCopy::Newer));
+            let deadline = self.now.monotonic + limits::DEGRADED_COPY_TIMEOUT;
+            // Bounded by the watched services: each waits once while its slot is degraded.
+            self.mode.copy_deadlines.push_back((deadline, id.clone()));
+        }
+        service.comparison == Comparison::Waiting
+    }
+
     /// Asks for the copies of a watched list that this node lacks. Returns whether one may still arrive.
     fn awaits_copy(&mut self, id: &DataInfoId, service: &mut DegradedService) -> bool {
         let is_missing = service.list.base().is_none() && self.interests.is_watched(id);
@@ -270,7 +331,8 @@ impl DegradedHandler<'_> {
             service.asked_at = None;
             return false;
         }
-        self.mode.wanted_copies.push((id.clone(), service.asked_at.is_none()));
+        let wanted = service.asked_at.map_or(WantedCopy::Missing, |_| WantedCopy::StillMissing);
+        self.mode.wanted_copies.push((id.clone(), wanted));
         let asked_at = *service.asked_at.get_or_insert(self.now.monotonic);
         // A node that has just restarted withholds its copy for up to this long.
         self.now.monotonic.since(asked_at) < limits::WITHHELD_AFTER_POWER_LOSS
@@ -341,6 +403,7 @@ impl DegradedHandler<'_> {
     fn try_end(&mut self, id: &DataInfoId, service: &mut DegradedService) -> bool {
         let now = self.now.monotonic;
         service.waiting.clear();
+        service.comparison = Comparison::Due;
         let Some(overlay) = self.interests.overlay(id) else {
             return true;
         };

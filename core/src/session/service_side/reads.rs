@@ -163,16 +163,19 @@ impl ServiceHandler<'_> {
         self.send_to_owner(ToData::Version { data_info_id: service, token });
     }
 
-    /// Takes a replica's copy as the view, unless a list has arrived meanwhile.
+    /// Takes a replica's copy as the view, unless a list has arrived meanwhile. Degraded mode takes any newer copy.
     pub(super) fn on_copy(&mut self, list: VisibleList) {
         let VisibleList { data_info_id: service, version, publishers } = list;
         let side = &mut *self.side;
-        if !side.interests.is_watched(&service) || side.interests.version(&service).is_some() {
+        if !side.interests.is_watched(&service) {
             return;
         }
         // As the view, it would be pushed without the changes that this node has confirmed.
         if side.degraded.slots.contains(&service) {
             return side.degraded.on_copy(&service, version, &publishers.into_iter().collect());
+        }
+        if side.interests.version(&service).is_some() {
+            return;
         }
         // The copy may be ahead of the next owner, which must learn its version in order to exceed it.
         if version > DatumVersion::UNKNOWN

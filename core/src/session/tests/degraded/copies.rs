@@ -1,4 +1,4 @@
-//! The first list of a service comes from a copy while its owner cannot send it.
+//! A list comes from a copy while its owner cannot send it.
 
 use rollcall_cluster::slots::{SlotFollower, TableVersion};
 use rollcall_protocol::model::names::NodeId;
@@ -168,4 +168,55 @@ fn no_read_is_confirmed_while_the_owner_is_silent() {
 
         assert_eq!(is_confirmed(&mut cluster), expected);
     }
+}
+
+/// `A` has a subscriber, and has missed the provider `missed`, which the first replica `C` has.
+fn behind_the_replica() -> (TestCluster, Client) {
+    let (mut cluster, provider) = published(false);
+    let subscriber = cluster.subscribe(A);
+    cluster.cut(A);
+    cluster.publish(provider, "missed", 1);
+    cluster.cut(B);
+    cluster.nodes.links.cut.remove(&A);
+    assert_eq!(cluster.list(subscriber), ["p"]);
+    (cluster, subscriber)
+}
+
+#[test]
+fn a_node_with_an_older_list_takes_the_copy_of_a_replica_that_it_reaches() {
+    let (mut cluster, subscriber) = behind_the_replica();
+
+    cluster.set_unreachable(A, &[B]);
+
+    assert_eq!(cluster.list(subscriber), ["missed", "p"]);
+}
+
+#[test]
+fn no_local_change_is_pushed_with_a_list_that_is_older_than_a_reachable_copy() {
+    let (mut cluster, subscriber) = behind_the_replica();
+    let local = cluster.open(A);
+    cluster.publish(local, "local", 1);
+
+    cluster.set_unreachable(A, &[B]);
+
+    assert_eq!(cluster.list(subscriber), ["local", "missed", "p"]);
+    assert_eq!(cluster.history(subscriber).len(), 2);
+    assert_eq!(cluster.responses(local), [&accepted("local", 1)]);
+}
+
+#[test]
+fn a_silent_replica_delays_only_the_first_local_change() {
+    let (mut cluster, subscriber) = behind_the_replica();
+    cluster.cut(C);
+    cluster.set_unreachable(A, &[B]);
+    let local = cluster.open(A);
+    cluster.publish(local, "first", 1);
+    assert!(cluster.responses(local).is_empty(), "a confirmed change must be in the list");
+
+    cluster.advance(limits::DEGRADED_COPY_TIMEOUT);
+    assert_eq!(cluster.responses(local), [&accepted("first", 1)]);
+    assert_eq!(cluster.list(subscriber), ["first", "p"]);
+
+    cluster.publish(local, "second", 1);
+    assert_eq!(cluster.list(subscriber), ["first", "p", "second"]);
 }
