@@ -202,6 +202,10 @@ fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<Output, Erro
         }
         AccessCommand::RemoveKey { name, admin, .. } => open(flags, admin)?.remove_key(&name)?,
         AccessCommand::List { admin, .. } => open(flags, admin)?.keys()?,
+        AccessCommand::ListRoles { admin } => open(flags, admin)?.roles()?,
+        AccessCommand::Users(command) => {
+            open(flags, command.options().admin.clone())?.change_users(&command)?
+        }
     })
 }
 

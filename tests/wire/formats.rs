@@ -25,6 +25,9 @@ use rollcall_core::gateway::leases::{
 use rollcall_core::older_peers::leases::{OldContent, OldMessage, OldOutcome};
 use rollcall_core::query::names::{NamePage, NameQuery, ServiceContent};
 use rollcall_core::query::totals::{RegistryTotals, TotalsQuery};
+use rollcall_meta_core::auth::{
+    AccessRole, AdminRole, ImportState, NacosPermission, RolePermissions,
+};
 use rollcall_meta_core::cluster::{
     ClusterCommand, ClusterId, ClusterState, NodeRecord, TableRound,
 };
@@ -306,8 +309,21 @@ fn added_in(protocol: u8) -> Json {
             "links": links(),
             "leases": leases::<LeaseMessage, LeaseContent, OfferOutcome>(),
         }),
+        13 => json!({ "role": stored_role() }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
+}
+
+/// The id and the value of a role with every field.
+fn stored_role() -> Json {
+    let nacos = NacosPermission::new("shop:*:*", "rw", false).unwrap();
+    let patterns = nacos.patterns.clone();
+    let role = AccessRole {
+        permissions: RolePermissions { patterns, may: AdminRole::Read, nacos: vec![nacos] },
+        members: ["ann".into()].into(),
+        imported: Some(ImportState::Unchanged),
+    };
+    json!([AccessRole::id("shop").to_string(), &*role.value()])
 }
 
 #[test]
@@ -359,7 +375,7 @@ fn formats_of_a_protocol_never_change() {
         let recorded = recorded.unwrap_or_else(|error| panic!("{}: {error}", file.display()));
         let recorded: Json = serde_json::from_str(&recorded).unwrap();
 
-        for part in ["links", "leases", "commands", "snapshot"] {
+        for part in ["links", "leases", "commands", "snapshot", "role"] {
             assert_eq!(
                 ours[part],
                 recorded[part],

@@ -9,19 +9,19 @@
 //! Key secrets are therefore never stored or sent between nodes. The admin settings hold each key's
 //! permissions, and every node derives the secret. A chosen password is stored as a hash.
 
-mod admin_role;
+mod effective;
 pub mod first_user;
 mod late_logins;
 mod nacos_tokens;
 mod password;
 mod password_queue;
-mod pattern;
 mod provisional;
 mod rotation;
 mod secret_change;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use base64::Engine;
@@ -33,27 +33,27 @@ use sha2::Sha256;
 use crate::MetaState;
 use crate::cluster_settings::nacos_tokens_id;
 use crate::limits;
+use crate::permissions::STORE_GROUP;
 use rollcall_cluster::link::Secret;
 use rollcall_protocol::model::names::{DataInfoId, OwnerTag, RegistrationOwner};
 use rollcall_protocol::nacos::credentials::is_issued_token;
 use rollcall_protocol::sofa::Credentials;
 use rollcall_protocol::sofa::signer::keyed_mac;
 
-pub use admin_role::AdminRole;
+pub use crate::permissions::{
+    ANONYMOUS, AccessRole, AccessRoles, AdminRole, ImportState, NacosPermission, Pattern,
+    PatternSet, Permission, ROLE_PROTOCOL, RolePermissions, UserPatterns, is_access_id,
+};
+pub use effective::EffectiveKey;
 pub use late_logins::{LateLogins, LoginLink};
 pub use nacos_tokens::{NacosTokens, SigningKeyError};
 pub use password::{PasswordCache, PasswordClaim, PasswordHash, PasswordMatch};
 pub use password_queue::{PasswordJob, PasswordQueue};
-pub use pattern::Pattern;
 pub use provisional::{password_id, password_salt};
 pub use rollcall_protocol::sofa::Signer;
-pub use rotation::{ImportState, KeySecret, TooManySecrets};
+pub use rotation::{KeySecret, TooManySecrets};
 pub use secret_change::SecretChange;
 
-/// The key name for clients without credentials. It can have permissions like any other key.
-pub const ANONYMOUS: &str = "anonymous";
-/// The group under which keys are stored in the admin settings.
-const STORE_GROUP: &str = "ACCESS_KEY";
 /// The derivation label for key secrets. It separates them from other values derived from the root
 /// secret.
 const SECRET_LABEL: &str = "rollcall access key";
@@ -61,23 +61,10 @@ const TOKEN: &str = "token";
 /// Precedes a name that a token carries in Base64, because headers and URLs would alter it.
 const ENCODED_NAME: char = '~';
 
-/// The next stored value of each key that a change affects, or `None` if it removes the key.
+/// Each key that a change affects, as an encoded [`EffectiveKey`], or `None` if it removes the key.
 pub type KeyEdits = BTreeMap<Box<str>, Option<Arc<str>>>;
 
-/// An action on a service or a config entry that needs permission.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Permission {
-    /// Register as a publisher.
-    Publish,
-    /// Receive the list of publishers.
-    Subscribe,
-    /// Read a config entry, listen to it and see it in lists.
-    ReadConfig,
-    /// Publish or remove a config entry.
-    WriteConfig,
-}
-
-/// The permissions of an access key, as stored in the admin settings.
+/// An access key as stored in the admin settings. [`EffectiveKey`] adds the permissions of its roles.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessKey {
     /// The services that the key may publish.
@@ -171,7 +158,7 @@ impl AccessKey {
 
     /// Returns whether a stored value's id is that of a key.
     pub fn is_key_id(id: &DataInfoId) -> bool {
-        id.group() == STORE_GROUP
+        is_access_id(id) && !AccessRole::is_role_id(id)
     }
 
     /// Returns the key in a stored value, if it is one.
@@ -192,13 +179,13 @@ impl AccessKey {
 
     /// Returns whether any key exists.
     pub fn any_exists(settings: &MetaState) -> bool {
-        settings.values_in(STORE_GROUP).next().is_some()
+        settings.ids_in(STORE_GROUP, Bound::Unbounded).any(Self::is_key_id)
     }
 
     /// Returns all keys by name.
     pub fn all(settings: &MetaState) -> BTreeMap<Box<str>, Self> {
         let keys = settings.values_in(STORE_GROUP).filter_map(|(id, value)| {
-            let key = serde_json::from_str(value).ok()?;
+            let key = Self::from_stored(id, value)?;
             Some((id.data_id().into(), key))
         });
         keys.collect()
@@ -232,7 +219,7 @@ pub fn public_value(id: &DataInfoId, value: &Arc<str>) -> Option<Arc<str>> {
     }
 }
 
-/// All access keys, prepared for authentication and authorization.
+/// All access keys with the permissions of their roles, prepared for authentication and authorization.
 #[derive(Default)]
 pub struct AccessKeys {
     root: Option<Secret>,
@@ -271,7 +258,8 @@ impl AccessKeys {
 
     /// Returns the keys in the admin settings, or `None` if they are the same as these.
     pub fn reloaded(&self, settings: &MetaState) -> Option<Self> {
-        let keys = AccessKey::all(settings);
+        let keys = EffectiveKey::all(settings).into_iter();
+        let keys = BTreeMap::from_iter(keys.map(|(name, key)| (name, key.into_key())));
         let known = self.by_name.iter().map(|(name, it)| (name, &it.key));
         let nacos_tokens = NacosTokens::find(settings);
         if known.eq(&keys) && nacos_tokens == self.nacos_tokens {
@@ -280,7 +268,7 @@ impl AccessKeys {
         Some(self.with_keys(keys, nacos_tokens))
     }
 
-    /// Returns these keys with the named ones replaced by stored values, or removed.
+    /// Returns these keys with the named ones replaced, or removed.
     #[must_use]
     pub fn edited(&self, edits: &KeyEdits) -> Self {
         let kept = self.by_name.iter().filter(|(name, _)| !edits.contains_key(*name));

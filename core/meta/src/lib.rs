@@ -27,6 +27,7 @@ pub mod memory;
 pub mod nacos_switches;
 pub mod namespaces;
 pub mod overrides;
+mod permissions;
 pub mod planner;
 pub mod reports;
 mod service_settings;

@@ -1,10 +1,7 @@
 //! Tests of the decisions of an import.
 
-use serde_json::json;
-
 use super::ledger::{CopyMark, CopyStep, ImportLedger};
 use super::mapping::merge;
-use super::permissions::UserPatterns;
 
 #[test]
 fn only_what_is_unchanged_in_rollcall_follows_nacos() {
@@ -36,29 +33,6 @@ fn a_failed_save_of_the_ledger_is_repeated() {
     assert_eq!(loaded.get(u64::MAX), mark);
     ledger.set(u64::MAX, mark);
     assert_eq!(ledger.save(|_, _| Err(())), Ok(()));
-}
-
-#[test]
-fn permissions_are_never_widened() {
-    let mut patterns = UserPatterns::default();
-    for resource in [
-        "p*:*:*",
-        "public:*:*",
-        "DEFAULT_INSTANCE_ID:*:*",
-        "a|b:*:*",
-        "prod",
-        "prod:*:shop",
-        "a:*:naming/x#@#*",
-    ] {
-        assert!(patterns.add(resource, "rw", false).is_err(), "{resource}");
-    }
-    patterns.add(":*:*", "r", false).unwrap();
-    patterns.add("prod:PAY:config/db*", "w", false).unwrap();
-
-    let expected = json!({
-        "publish": [], "subscribe": ["*#@#DEFAULT_INSTANCE_ID"], "readConfig": ["*#@#public"], "writeConfig": ["db*#@#prod#@#PAY"],
-    });
-    assert_eq!(json!(patterns), expected);
 }
 
 #[test]

@@ -100,4 +100,7 @@ pub(super) enum LinkEnd {
     /// The peer and this node are in different clusters.
     #[error("the peer belongs to another cluster")]
     ForeignCluster,
+    /// This node requires a later protocol version than the link has.
+    #[error("the peer runs an older release that cannot read this cluster's state: upgrade it")]
+    Outdated,
 }

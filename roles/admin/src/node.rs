@@ -333,6 +333,14 @@ impl ClusterFacts {
         ))
     }
 
+    /// Refuses a role while a member, or a former one that is expected back, would not know it.
+    pub fn check_roles_supported(&self) -> Result<(), OlderNodes> {
+        let nodes = self.nodes.iter().chain(self.absent.iter().map(|it| &it.node));
+        let older = nodes.filter(|it| !Release::parse(it.release()).is_at_least(0, 10));
+        let older = Vec::from_iter(older.map(|it| format!("{} runs {}", it.name, it.release())));
+        if older.is_empty() { Ok(()) } else { Err(OlderNodes(older.join(", "))) }
+    }
+
     /// The name of a member, or of a former member that is expected back.
     pub(crate) fn name_of(&self, id: NodeId) -> Option<&Name> {
         let absent = self.absent.iter().map(|it| &it.node);
@@ -393,6 +401,13 @@ impl fmt::Display for QueryError {
 
 impl std::error::Error for QueryError {}
 
+/// The nodes that keep a cluster from storing roles.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "roles need 0.10.0 or later on all nodes, but {0}; finish the upgrade, and use `rollcall forget` for a node that will not return"
+)]
+pub struct OlderNodes(String);
+
 /// Why a command is not confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposalError {
@@ -402,6 +417,9 @@ pub enum ProposalError {
     /// The command was not proposed, because a part of it is too large.
     #[error("{0}")]
     Oversized(OversizedSetting),
+    /// The command was not proposed, because it stores a role.
+    #[error("{0}")]
+    OlderNodes(OlderNodes),
     /// The command could not be persisted, for the given reason, and was not applied.
     #[error("{0}")]
     NotStored(String),
@@ -453,7 +471,7 @@ pub(super) fn split_refusal<T>(
         Err(ProposalError::NotCommitted(why)) => {
             Err(ApiError::Unavailable { why: why.to_string() })
         }
-        Err(error @ ProposalError::ReplacedChange) => {
+        Err(error @ (ProposalError::ReplacedChange | ProposalError::OlderNodes(_))) => {
             Err(ApiError::Conflict { why: error.to_string() })
         }
         Err(ProposalError::NoResponse(error)) => Err(error.into()),

@@ -1,5 +1,6 @@
 //! The reads and changes that the admin server shares with the requests of clients.
 
+pub mod access;
 pub mod audit;
 pub mod catalog;
 pub mod config_checks;

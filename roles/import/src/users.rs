@@ -8,8 +8,7 @@ use rollcall_base::admin_client::escaped;
 use rollcall_base::output::{report, warn};
 use rollcall_core::limits;
 use rollcall_core::migration::ledger::CopyMark;
-use rollcall_core::migration::permissions::UserPatterns;
-use rollcall_meta_core::auth::AdminRole;
+use rollcall_meta_core::auth::{AdminRole, UserPatterns};
 use serde_json::{Value, json};
 
 use super::job::ImportJob;

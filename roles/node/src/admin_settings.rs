@@ -25,7 +25,7 @@ use rollcall_core::limits;
 use rollcall_core::worker::ToCore;
 use rollcall_io::executor::rt;
 use rollcall_io::host;
-use rollcall_meta_core::auth::AccessKey;
+use rollcall_meta_core::auth::is_access_id;
 use rollcall_meta_core::cluster::ClusterId;
 use rollcall_meta_core::config_store::{ConfigCommand, ConfigKey, ConfigStore};
 use rollcall_meta_core::memory::ConfigMemory;
@@ -451,7 +451,7 @@ impl AdminSettings {
         }
         self.charge_values(&self.state());
         let replies = self.cores.request_all(|ticket| ToCore::Apply(ticket, command.clone()));
-        if command.value_id().is_some_and(AccessKey::is_key_id) {
+        if command.value_id().is_some_and(is_access_id) {
             self.keys_version.update(|version| version + 1);
             // No later write may overtake this, or a revoked key could read it.
             self.send_configs(Some(&Arc::default()), |_, _| false);

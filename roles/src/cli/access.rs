@@ -1,6 +1,8 @@
 //! The `rollcall access` commands that send a secret, and the dry runs. A secret is read from a file,
 //! so that it appears in no process list.
 
+mod users;
+
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;

@@ -277,6 +277,15 @@ impl CommandClient {
 
 /// The request that adds a key with these permissions.
 pub(super) fn add_key_path(name: &str, permissions: &KeyPermissions, anyway: bool) -> String {
+    format!(
+        "/api/access/add?name={}{}&anyway={anyway}",
+        escaped(name),
+        permission_query(permissions)
+    )
+}
+
+/// The parameters for these permissions, each after a `&`.
+pub(super) fn permission_query(permissions: &KeyPermissions) -> String {
     let patterns = [
         ("publish", &permissions.publish),
         ("subscribe", &permissions.subscribe),
@@ -286,8 +295,7 @@ pub(super) fn add_key_path(name: &str, permissions: &KeyPermissions, anyway: boo
     .map(|(parameter, list)| {
         format!("&{parameter}={}", escaped(list.as_deref().unwrap_or_default()))
     });
-    let (key, patterns, may) = (escaped(name), patterns.concat(), permissions.may.as_str());
-    format!("/api/access/add?name={key}{patterns}&may={may}&anyway={anyway}")
+    format!("{}&may={}", patterns.concat(), permissions.may.as_str())
 }
 
 /// Describes a key. One without a secret has a password.

@@ -2,6 +2,7 @@
 //!
 //! The doc comments of commands and arguments are their help texts; [`help`] adds details and examples.
 
+mod access;
 mod backup;
 mod config_gray;
 mod config_store;
@@ -26,11 +27,11 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use rollcall_base::config::{HTTP_VARIABLE, units};
-use rollcall_meta_core::auth::AdminRole;
 
 use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
 
+pub use access::{AccessCommand, ChangeArgs, KeyPermissions, UserCommand};
 pub use backup::{BackupArgs, RestoreArgs};
 pub use config_gray::{GrayArgs, GrayCommand, GrayStartArgs};
 pub use config_store::{
@@ -256,7 +257,7 @@ pub enum Command {
     },
     /// Copy the data of a running Nacos, and keep its instances listed while clients move
     ImportNacos(ImportNacosArgs),
-    /// Manage access keys and their permissions
+    /// Manage access keys, users and roles
     Access {
         /// The subcommand
         #[command(subcommand)]
@@ -370,103 +371,6 @@ pub enum ClientCommand {
         #[command(flatten)]
         node: SessionArgs,
     },
-}
-
-/// The subcommands of `rollcall access`.
-#[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
-pub enum AccessCommand {
-    /// Create an access key, or replace its permissions, and print its secret
-    AddKey {
-        /// Name of the key; `anonymous` applies to clients without a key
-        name: String,
-        /// The permissions
-        #[command(flatten)]
-        permissions: KeyPermissions,
-        /// File with a password to use instead of a generated secret; `-` is standard input
-        #[arg(long, value_name = "FILE")]
-        password_file: Option<PathBuf>,
-        /// Create the first key even though it locks out connected clients
-        #[arg(long)]
-        anyway: bool,
-        /// Name the clients that the change would cut off, and change nothing
-        #[arg(long)]
-        dry_run: bool,
-        /// The node to contact
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
-    /// Replace the secret or the password of an access key, and keep the previous one valid for a while
-    RotateKey {
-        /// Name of the key
-        name: String,
-        /// When the previous secret expires: a duration such as 24h, a time, or 0
-        #[arg(long, value_name = "TIME", value_parser = PeriodEnd::parse)]
-        overlap: PeriodEnd,
-        /// File with a password to use instead of a generated secret; `-` is standard input
-        #[arg(long, value_name = "FILE")]
-        password_file: Option<PathBuf>,
-        /// The node to contact
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
-    /// Accept the tokens that Nacos issued to imported users, until a given time
-    AcceptNacosTokens {
-        /// File with the signing key of Nacos; `-` is standard input
-        #[arg(long, value_name = "FILE")]
-        key_file: PathBuf,
-        /// When to stop: a duration such as 6h, or a time
-        #[arg(long, value_name = "TIME", value_parser = PeriodEnd::parse)]
-        until: PeriodEnd,
-        /// The node to contact
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
-    /// Stop accepting the tokens of Nacos, and remove its signing key
-    RefuseNacosTokens {
-        /// The node to contact
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
-    /// Remove an access key
-    RemoveKey {
-        /// Name of the key
-        name: String,
-        /// Name the clients that the change would cut off, and change nothing
-        #[arg(long)]
-        dry_run: bool,
-        /// The node to contact
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
-    /// Print all access keys and their permissions as JSON
-    List {
-        /// Accepted for consistency; the output is always JSON
-        #[arg(long)]
-        json: bool,
-        /// The node to contact
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
-}
-
-/// The permissions of an access key. Each list of patterns is separated by commas.
-#[derive(Args, Clone, Debug, PartialEq, Eq)]
-pub struct KeyPermissions {
-    /// Services that the key may publish
-    #[arg(long, value_name = "SERVICE,…")]
-    pub publish: Option<String>,
-    /// Services that the key may subscribe to
-    #[arg(long, value_name = "SERVICE,…")]
-    pub subscribe: Option<String>,
-    /// Config entries that the key may read
-    #[arg(long, value_name = "ENTRY,…")]
-    pub read_config: Option<String>,
-    /// Config entries that the key may create, change and delete
-    #[arg(long, value_name = "ENTRY,…")]
-    pub write_config: Option<String>,
-    /// Admin role of the key: nothing, read, operate or administer
-    #[arg(long, value_name = "ROLE", default_value = "nothing")]
-    pub may: AdminRole,
 }
 
 /// The subcommands of `rollcall tls`.

@@ -13,7 +13,7 @@ use rollcall_base::admin_api::import_report::ImportAction;
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::output::{Output, warn};
 use rollcall_core::limits;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey};
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AccessRole};
 use rollcall_meta_core::overrides::is_override_id;
 use rollcall_protocol::encoding::saved_text;
 use rollcall_protocol::model::names::DataInfoId;
@@ -243,7 +243,9 @@ fn restore_batches<'a>(kind: &str, settings: &'a [Value]) -> Vec<Vec<&'a Value>>
     }
     let (mut keys, others): (Vec<_>, Vec<_>) = settings.iter().partition(|it| is_key(it));
     // The key anonymous goes last, because the existing one may admit the clients of the other keys.
-    keys.sort_by_key(|key| key["dataId"] == ANONYMOUS);
+    // Roles go first, so that no key is without them.
+    let role_instance = AccessRole::id("").instance_id().to_owned();
+    keys.sort_by_key(|key| (key["instanceId"] != role_instance, key["dataId"] == ANONYMOUS));
     let mut batches = batches_by_size(keys, KEY_BATCH_BYTES_MAX);
     let is_instance = |value: &&Value| value["group"] == PersistentInstance::STORAGE_GROUP;
     let (instances, others): (Vec<_>, Vec<_>) = others.into_iter().partition(is_instance);

@@ -7,7 +7,9 @@ use hmac::Mac;
 use serde::{Deserialize, Serialize};
 
 use super::provisional::is_password_id;
-use super::{AccessKey, PasswordClaim, PasswordHash, derive_secret, keyed_mac, password_id};
+use super::{
+    AccessKey, ImportState, PasswordClaim, PasswordHash, derive_secret, keyed_mac, password_id,
+};
 use crate::limits;
 use rollcall_cluster::link::Secret;
 
@@ -33,16 +35,6 @@ impl KeySecret {
     fn is_credential(&self) -> bool {
         self.password_hash.is_some() || !is_password_id(self.born_ms)
     }
-}
-
-/// The state of a key that was imported from Nacos.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ImportState {
-    /// Another import may update it.
-    Unchanged,
-    /// An operator has changed it since.
-    Changed,
 }
 
 /// A rotation would keep too many secrets valid.

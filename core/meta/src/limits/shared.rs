@@ -9,8 +9,10 @@ pub const SIGNATURE_TTL_MS: u64 = 10 * 60_000;
 pub const SIGNATURE_SKEW_MS: u64 = 5 * 60_000;
 /// Lifetime of a token issued for a password login.
 pub const TOKEN_TTL_MS: u64 = 5 * 60 * 60_000;
-/// Maximum number of access keys.
+/// Maximum number of access keys and roles together.
 pub const ACCESS_KEYS_MAX: usize = 10_000;
+/// Maximum number of patterns in all roles, each counted once per member. Each core keeps them with the keys.
+pub const BOUND_PATTERNS_MAX: usize = 500_000;
 /// Maximum number of stored values until the settings are upgraded. The ids of removed values count
 /// too, and the oldest of them makes room for a new value.
 pub const PROVIDED_VALUES_MAX: usize = 10_000;

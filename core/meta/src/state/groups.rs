@@ -10,6 +10,7 @@ use std::sync::OnceLock;
 
 use super::{MetaState, Provided, Quota};
 use crate::limits::ValueAmount;
+use crate::permissions::{AccessRole, AccessRoles, STORE_GROUP};
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::PersistentInstance;
 
@@ -24,6 +25,8 @@ struct Groups {
     usage: [QuotaUsage; Quota::ALL.len()],
     /// The persistent instances by the hash of their address. Only the start of a range has no id.
     addresses: BTreeSet<(u64, Option<DataInfoId>)>,
+    /// Parsed on the first use after a role has changed.
+    roles: OnceLock<AccessRoles>,
 }
 
 /// What is stored of one kind.
@@ -62,6 +65,9 @@ impl GroupIndex {
         let Some(groups) = self.0.get_mut() else {
             return;
         };
+        if AccessRole::is_role_id(id) {
+            groups.roles.take();
+        }
         if let Some(before) = before {
             groups.remove(id, before);
         }
@@ -172,6 +178,11 @@ impl MetaState {
         let hash = PersistentInstance::address_hash(&of.id(0));
         let from = self.index().addresses.range((hash, None)..);
         from.map_while(move |(other, id)| id.as_ref().filter(|_| *other == hash))
+    }
+
+    /// All roles and their members.
+    pub fn roles(&self) -> &AccessRoles {
+        self.index().roles.get_or_init(|| AccessRoles::read(self.values_in(STORE_GROUP)))
     }
 
     pub(super) fn usage(&self, quota: Quota) -> &QuotaUsage {

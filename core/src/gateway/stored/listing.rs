@@ -9,7 +9,7 @@ use std::ops::Bound;
 
 use rollcall_cluster::history::Cause;
 use rollcall_meta_core::MetaState;
-use rollcall_meta_core::auth::AccessKey;
+use rollcall_meta_core::auth::is_access_id;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 use rollcall_protocol::model::probe::ProbeResult;
@@ -149,7 +149,7 @@ impl StoredListing {
 
     /// Applies a change of one stored value.
     pub(crate) fn on_changed(&mut self, id: &DataInfoId, core: &impl ListingCore) {
-        if AccessKey::is_key_id(id) {
+        if is_access_id(id) {
             self.reload_keys(core.meta());
         } else if GROUPS.contains(&id.group()) {
             self.reload(id, core);

@@ -3,7 +3,7 @@
 use rollcall_cluster::lagging_peer::LaggingPeer;
 use rollcall_cluster::peer_message::RetainedPuts;
 use rollcall_cluster::stats::Stats;
-use rollcall_meta_core::auth::AccessKey;
+use rollcall_meta_core::auth::is_access_id;
 use rollcall_meta_core::cluster_settings::absent_nodes_id;
 use rollcall_meta_core::membership::failed_session_nodes;
 use rollcall_meta_core::{overrides, time_scale};
@@ -251,7 +251,7 @@ impl ServiceSide {
         context: &SessionContext,
         id: &DataInfoId,
     ) {
-        if AccessKey::is_key_id(id) {
+        if is_access_id(id) {
             return self.overrides.on_keys_changed();
         }
         if *id == absent_nodes_id() {

@@ -13,7 +13,7 @@ use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
-use rollcall_meta_core::auth::{AccessKey, AdminRole, public_value};
+use rollcall_meta_core::auth::{AccessKey, AccessRole, AdminRole, public_value};
 use rollcall_meta_core::cluster_settings::is_record;
 use rollcall_meta_core::config_store::{ConfigCommand, ConfigStore, ConfigWrite};
 use rollcall_meta_core::overrides::is_override_id;
@@ -147,14 +147,17 @@ fn included_configs(node: &dyn AdminNode, call: &ApiCall) -> Result<Option<Confi
     }
 }
 
-/// The values in the order in which they can be restored. An override needs the key that made it.
+/// The values in the order in which they can be restored. An override needs the key that made it,
+/// and a key its roles.
 /// Switches and the replica count are accepted beyond the limits, so they come last.
 fn stored_values(meta: &MetaState) -> Vec<(DataInfoId, Arc<str>)> {
     let all = meta.all_provided().filter(|(id, _)| !is_record(id));
     let mut values: Vec<_> =
         all.filter_map(|(id, provided)| Some((id.clone(), provided.value.clone()?))).collect();
     let (switches, replicas) = (Switch::ALL.map(Switch::data_info_id), replicas_id());
-    values.sort_by_key(|(id, _)| (switches.contains(id) || *id == replicas, is_override_id(id)));
+    values.sort_by_key(|(id, _)| {
+        (switches.contains(id) || *id == replicas, is_override_id(id), !AccessRole::is_role_id(id))
+    });
     values
 }
 
@@ -223,6 +226,7 @@ fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool
                     key.and_then(|it| password_warning(state, data_info_id.data_id(), &it)),
                 );
             }
+            MetaCommand::Put { data_info_id, .. } if AccessRole::is_role_id(data_info_id) => {}
             MetaCommand::SetSwitch { switch, on, .. } => {
                 effects.push(format!("the switch {} is now {on}", switch.data_info_id().data_id()));
             }

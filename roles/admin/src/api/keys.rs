@@ -4,27 +4,26 @@
 mod input;
 pub(crate) mod nacos;
 mod patterns;
+pub(crate) mod users;
 
 use rollcall_base::admin_api::access::{
     KeyCredentials, KeyDescription, KeyPreview, KeyPreviewResponse,
 };
-use rollcall_base::config::redaction::redact;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::text::near_matches;
-use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::MetaCommand;
 use rollcall_meta_core::auth::{
-    ANONYMOUS, AccessKey, AdminRole, ImportState, Pattern, Permission, first_user,
+    ANONYMOUS, AccessKey, AdminRole, ImportState, Pattern, first_user, is_access_id,
 };
 use rollcall_protocol::model::names::DataInfoId;
 use serde_json::json;
 
 use super::{ApiCall, centers, meta, openness};
 use crate::node::AdminNode;
+use crate::operations::access::{checks, effects, plan};
 use crate::operations::settings;
-use crate::queries::gather;
 
 /// Whether a request changes a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,16 +35,16 @@ pub(crate) enum KeyRequest {
 /// `/api/access`.
 pub(crate) async fn list(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let keys = AccessKey::all(&node.meta());
-    let entries = keys.iter().map(|(name, key)| describe(name, key, node.wall_ms()));
+    let entries = keys.iter().map(|(name, key)| describe(node, name, key));
     reply::json(&entries.collect::<Vec<_>>())
 }
 
-fn describe(name: &str, key: &AccessKey, now_ms: u64) -> KeyDescription {
+fn describe(node: &dyn AdminNode, name: &str, key: &AccessKey) -> KeyDescription {
     let credentials = (!key.is_plain()).then(|| KeyCredentials {
         has_password: key.password_hash.is_some(),
         imported: key.imported.is_some(),
         changed_since_import: key.imported == Some(ImportState::Changed),
-        overlap_until_ms: key.overlap_until_ms(now_ms),
+        overlap_until_ms: key.overlap_until_ms(node.wall_ms()),
     });
     KeyDescription {
         access_key: name.to_owned(),
@@ -54,6 +53,7 @@ fn describe(name: &str, key: &AccessKey, now_ms: u64) -> KeyDescription {
         may: key.power(),
         read_config: key.read_config.clone(),
         write_config: key.write_config.clone(),
+        roles: node.meta().roles().names_of(name).map(str::to_owned).collect(),
         credentials,
         shared_with_nacos: first_user::is_shared(key),
         secret_key: None,
@@ -67,50 +67,18 @@ async fn obstacle(
     name: &str,
     key: &AccessKey,
 ) -> Result<Option<String>, ApiError> {
-    let refuse = |why: &str| Ok(Some(why.to_owned()));
-    if call.access.root_secret.is_none() {
-        return refuse(
-            "access keys are derived from the cluster secret, and this cluster has none; set [cluster] secret_file",
-        );
-    }
-    if !key.is_plain() && name == ANONYMOUS {
-        return refuse(
-            "the key anonymous stands for clients without credentials, so it has no password and cannot be rotated",
-        );
-    }
     let anyway = call.params.boolean("anyway")?.unwrap_or_default();
-    let existing = AccessKey::all(&node.meta());
-    if existing.contains_key(name) {
-        return Ok(None);
-    }
-    if redact(name) != name {
-        return refuse("a key name is public, and must not contain a secret");
-    }
-    let locks_out = existing.is_empty() && name != ANONYMOUS && !call.access.requires_keys;
-    if locks_out && !anyway {
-        // Scripts rely on the exit code, so the clients of other nodes cause only a warning.
-        let clients = gather::counts(node).await?.connections;
-        if clients > 0 {
-            let lines = openness::foresee(node, &call.access, &[put(node, name, key)]).await;
-            let named = lines.iter().fold(String::new(), |all, line| format!("{all}; {line}"));
-            return refuse(&format!(
-                "adding the first key locks out clients without a key, and {clients} clients are connected; first add a key named \
-                 {ANONYMOUS} with their permissions, or pass --anyway{named}"
-            ));
-        }
-    }
-    let limit = limits::ACCESS_KEYS_MAX;
-    Ok((existing.len() >= limit).then(|| format!("the limit of {limit} access keys is reached")))
+    checks::obstacle(node, &call.access, name, key, anyway).await
 }
 
 /// The response that names the clients that a command would cut off.
 async fn preview(
     node: &dyn AdminNode,
     call: &ApiCall,
-    command: MetaCommand,
+    commands: &[MetaCommand],
     warnings: Vec<String>,
 ) -> HttpResponse {
-    let cut_offs = openness::foresee(node, &call.access, &[command]).await;
+    let cut_offs = effects::foresee(node, &call.access, commands).await;
     reply::json(&KeyPreviewResponse { success: true, data: KeyPreview { cut_offs }, warnings })
 }
 
@@ -129,27 +97,31 @@ async fn store(
     call: &ApiCall,
     name: &str,
     mut key: AccessKey,
-    warnings: Vec<String>,
+    mut warnings: Vec<String>,
     request: KeyRequest,
 ) -> Result<HttpResponse, ApiError> {
     let existing = AccessKey::find(&node.meta(), name);
     if let Some(root) = &call.access.root_secret {
         key.identify_password(root, existing.as_ref(), node.wall_ms());
     }
-    if existing.is_some_and(|it| it != key) {
+    if existing.as_ref().is_some_and(|it| *it != key) {
         key.imported = key.imported.and(Some(ImportState::Changed));
     }
     if let Some(why) = obstacle(node, call, name, &key).await? {
         return Ok(reply::refused(&why));
     }
+    let mut commands = plan::clear_stale_bindings(&node.meta(), name);
+    commands.push(put(node, name, &key));
+    warnings.extend(last_administrator_warning(node, &commands));
     if request == KeyRequest::Preview {
-        return Ok(preview(node, call, put(node, name, &key), warnings).await);
+        return Ok(preview(node, call, &commands, warnings).await);
     }
-    let mut data = describe(name, &key, node.wall_ms());
+    let mut data = describe(node, name, &key);
+    data.roles.retain(|_| existing.is_some());
     if let (Some(root), None) = (&call.access.root_secret, &key.password_hash) {
         data.secret_key = Some(key.secret(root, name));
     }
-    let (commands, data) = (vec![put(node, name, &key)], json!(data));
+    let data = json!(data);
     openness::apply_with_effects(node, &call.access, commands, Some(data), warnings, Vec::new())
         .await
 }
@@ -201,7 +173,8 @@ pub(super) fn close_after_last_key(
     let mut keys = Vec::from_iter(must_open.then(|| put(first_version, open.value())));
     let version = first_version.saturating_add(1);
     let mut last = MetaCommand::Remove { data_info_id: data_info_id.clone(), version };
-    for command in commands.extract_if(.., |it| is_key(it)) {
+    let is_access = |it: &MetaCommand| matches!(it, MetaCommand::Put { data_info_id, .. } if is_access_id(data_info_id));
+    for command in commands.extract_if(.., |it| is_access(it)) {
         match command {
             MetaCommand::Put { data_info_id: id, value, .. } if id == data_info_id => {
                 last = put(version, value)
@@ -223,25 +196,17 @@ pub(crate) async fn add(
     request: KeyRequest,
 ) -> Result<HttpResponse, ApiError> {
     let name = input::name(call)?;
-    let may = call.params.value("may").map_or(Ok(AdminRole::Nothing), str::parse);
-    let may = may.map_err(|why: &str| ApiError::Parameter { name: "may", why: why.to_owned() })?;
+    let may = input::admin_role(call)?;
     // The checks and the warnings depend on all keys.
     settings::require_current(node).await?;
     let current = AccessKey::find(&node.meta(), name).filter(|it| !it.lacks_hash());
     let hash = input::password_hash(call, current.and_then(|it| it.password_hash)).await?;
     let (existing, now_ms) = (AccessKey::find(&node.meta(), name), node.wall_ms());
     let mut warnings = Vec::new();
-    let [publish, subscribe, read, write] = [
-        ("publish", Permission::Publish),
-        ("subscribe", Permission::Subscribe),
-        ("readConfig", Permission::ReadConfig),
-        ("writeConfig", Permission::WriteConfig),
-    ]
-    .map(|(parameter, permission)| {
-        let list = call.params.value(parameter).unwrap_or_default();
-        patterns::parse(list, permission, existing.as_ref(), &mut warnings)
-    });
-    let mut key = AccessKey::new(publish, subscribe, may, now_ms).with_config(read, write);
+    let stored = |permission| existing.as_ref().map_or(&[][..], |it| it.patterns(permission));
+    let given = patterns::from_request(call, &stored, &mut warnings);
+    let mut key = AccessKey::new(given.publish, given.subscribe, may, now_ms)
+        .with_config(given.read_config, given.write_config);
     if let Some(existing) = existing {
         key = key.with_secrets_of(&existing);
         if hash.is_some()
@@ -293,8 +258,19 @@ pub(crate) async fn remove(
     let data_info_id = AccessKey::id(name);
     let remove =
         MetaCommand::Remove { version: meta::next_version(node, &data_info_id), data_info_id };
+    let mut commands = vec![remove];
+    commands.extend(plan::unbind_all(&node.meta(), name));
+    let warnings = Vec::from_iter(last_administrator_warning(node, &commands));
     if request == KeyRequest::Preview {
-        return Ok(preview(node, call, remove, Vec::new()).await);
+        return Ok(preview(node, call, &commands, warnings).await);
     }
-    openness::apply(node, &call.access, vec![remove], None).await
+    openness::apply_with_effects(node, &call.access, commands, None, warnings, Vec::new()).await
+}
+
+/// The commands for keys only warn, because scripts rely on their exit codes.
+fn last_administrator_warning(node: &dyn AdminNode, commands: &[MetaCommand]) -> Option<String> {
+    checks::removes_last_administrator(&node.meta(), commands).then(|| {
+        "no key is left with the admin role administer; managing keys needs the admin token or an operator certificate"
+            .to_owned()
+    })
 }

@@ -1,188 +1,33 @@
-//! Finds out whether a change of the settings leaves the registry more open or locks clients out,
-//! and says how.
-//!
-//! It compares the state before and after, so the result does not depend on the route that made the
-//! change.
+//! Commits changes of the settings, and responds with the ways in which they have changed access.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use rollcall_base::admin_api::change::ChangeResponse;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
 use rollcall_io::http::HttpResponse;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, KeyEdits, Pattern, Permission};
+use rollcall_meta_core::auth::{AccessKey, is_access_id};
 use rollcall_meta_core::config_store::ConfigWrite;
-use rollcall_meta_core::{Blacklist, MetaCommand, MetaState};
-use rollcall_protocol::model::names::DataInfoId;
+use rollcall_meta_core::{Blacklist, MetaCommand};
 use serde_json::Value;
 
 use crate::node::{AdminNode, split_refusal};
-use crate::queries::survey::cut_offs::CutOffs;
-
-/// The number of warnings for one change.
-const WARNINGS_MAX: usize = 20;
-/// The number of patterns that a warning names.
-const NAMED_PATTERNS_MAX: usize = 10;
-/// The number of earlier patterns that are tried for one that covers a new pattern. Beyond it, the
-/// new pattern counts as wider.
-const COMPARED_PATTERNS_MAX: usize = 256;
-
-/// The settings that keep clients out.
-#[derive(Debug, Default)]
-struct Restrictions {
-    keys: BTreeMap<Box<str>, AccessKey>,
-    blacklist: Blacklist,
-}
-
-impl Restrictions {
-    fn of(meta: &MetaState) -> Self {
-        Self { keys: AccessKey::all(meta), blacklist: meta.blacklist().clone() }
-    }
-
-    /// What these settings allow that `before` did not. With `requires_keys`, having no key allows
-    /// nothing instead of everything.
-    fn warnings(&self, before: &Self, requires_keys: bool) -> Vec<String> {
-        let was_open = before.keys.is_empty() && !requires_keys;
-        let mut warnings = Vec::new();
-        if self.keys.is_empty() && !requires_keys && !was_open {
-            warnings.push(
-                "the last access key is gone, so the registry is open: anyone who can connect may publish and subscribe to every service, read and write every config entry, and read the admin API"
-                    .to_owned(),
-            );
-        }
-        for (name, key) in &self.keys {
-            // A key with another creation time has another secret, and so other holders.
-            let earlier = before.keys.get(name);
-            let earlier =
-                earlier.filter(|it| it.generation() == key.generation() || &**name == ANONYMOUS);
-            let gains = gains(key, earlier, was_open && &**name != ANONYMOUS);
-            warnings.extend(gains.into_iter().map(|gain| match gain {
-                Gain::Services(what) if &**name == ANONYMOUS => {
-                    format!("this opens the registry: anyone, even without a key, may {what}")
-                }
-                Gain::Services(what) => format!("access is widened: key {name} may now {what}"),
-                Gain::Role(role) => {
-                    format!(
-                        "access is widened: key {name} now has the admin role {}",
-                        role.as_str()
-                    )
-                }
-            }));
-        }
-        let (now, before) = (&self.blacklist, &before.blacklist);
-        for (verb, now, before) in [
-            ("publish", &now.publishers, &before.publishers),
-            ("subscribe", &now.subscribers, &before.subscribers),
-        ] {
-            let count = before.difference(now).count();
-            if count > 0 {
-                warnings.push(format!(
-                    "access is widened: the blacklist lost {count} of the addresses that may not {verb}"
-                ));
-            }
-        }
-        warnings
-    }
-
-    /// What the holders of keys that still exist could do `before`, and can no longer.
-    fn losses(&self, before: &Self) -> Vec<String> {
-        let mut warnings = Vec::new();
-        for (name, key) in &self.keys {
-            let Some(earlier) = before.keys.get(name) else {
-                continue;
-            };
-            let is_kept = key.secrets(0).any(|it| it.born_ms == earlier.born_ms);
-            if !is_kept && &**name != ANONYMOUS {
-                warnings.push(format!(
-                    "the secret of key {name} has changed, so clients with the previous secret are refused"
-                ));
-            }
-            let losses = gains(earlier, Some(key), false).into_iter();
-            warnings.extend(losses.map(|loss| match loss {
-                Gain::Services(what) => {
-                    format!("access is narrowed: key {name} had the permission to {what}")
-                }
-                Gain::Role(role) => {
-                    format!("access is narrowed: key {name} lost the admin role {}", role.as_str())
-                }
-            }));
-        }
-        warnings
-    }
-}
-
-/// The permissions that a key gains and loses when `key` replaces `earlier`.
-pub(super) fn permission_changes(earlier: Option<&AccessKey>, key: &AccessKey) -> Vec<String> {
-    let describe = |verb: &str, gain| match gain {
-        Gain::Services(what) => format!("{verb} the permission to {what}"),
-        Gain::Role(role) => format!("{verb} the admin role {}", role.as_str()),
-    };
-    let granted = gains(key, earlier, false).into_iter().map(|it| describe("grants", it));
-    let revoked = earlier.into_iter().flat_map(|it| gains(it, Some(key), false));
-    granted.chain(revoked.map(|it| describe("revokes", it))).collect()
-}
-
-/// Something that a key may do and could not before.
-enum Gain {
-    Services(String),
-    Role(AdminRole),
-}
-
-/// What `key` has gained. If `had_all_services`, its holder needed no key for any service.
-fn gains(key: &AccessKey, earlier: Option<&AccessKey>, had_all_services: bool) -> Vec<Gain> {
-    let nothing = AccessKey::default();
-    let earlier = earlier.unwrap_or(&nothing);
-    let mut gains = Vec::new();
-    for (verb, permission) in [
-        ("publish", Permission::Publish),
-        ("subscribe to", Permission::Subscribe),
-        ("read the config entries", Permission::ReadConfig),
-        ("write the config entries", Permission::WriteConfig),
-    ] {
-        let (now, before) = (key.patterns(permission), earlier.patterns(permission));
-        if had_all_services || now == before {
-            continue;
-        }
-        let wider = now.iter().filter(|pattern| !is_covered(pattern, before));
-        let wider: Vec<_> = wider.take(NAMED_PATTERNS_MAX + 1).map(Pattern::to_string).collect();
-        match wider.split_at_checked(NAMED_PATTERNS_MAX) {
-            Some((named, [_])) => {
-                gains.push(Gain::Services(format!("{verb} {} and more", named.join(", "))))
-            }
-            _ if wider.is_empty() => {}
-            _ => gains.push(Gain::Services(format!("{verb} {}", wider.join(", ")))),
-        }
-    }
-    if key.power() > earlier.power() {
-        gains.push(Gain::Role(key.power()));
-    }
-    gains
-}
-
-/// Whether one of `others` certainly matches every service that `pattern` matches. That holds if it
-/// matches the pattern's own text, because only a `*` can match a `*`.
-fn is_covered(pattern: &Pattern, others: &[Pattern]) -> bool {
-    let text = pattern.to_string();
-    let mut parts = text.split("#@#");
-    let [data_id, instance_id, group] = [(); 3].map(|()| parts.next().unwrap_or("*"));
-    let as_service = DataInfoId::new(data_id, instance_id, group);
-    let mut others = others.iter().take(COMPARED_PATTERNS_MAX);
-    others.any(|other| other == pattern || other.covers(&as_service))
-}
+use crate::operations::access::effects::{self, Restrictions, WARNINGS_MAX};
 
 fn changes_restrictions(command: &MetaCommand) -> bool {
     match command {
         MetaCommand::Put { data_info_id, .. } | MetaCommand::Remove { data_info_id, .. } => {
-            AccessKey::is_key_id(data_info_id) || *data_info_id == Blacklist::data_info_id()
+            is_access_id(data_info_id) || *data_info_id == Blacklist::data_info_id()
         }
         MetaCommand::Blacklist { .. } => true,
         _ => false,
     }
 }
 
-/// What the commands leave of each key that they name.
-fn key_edits(commands: &[MetaCommand]) -> KeyEdits {
-    let mut edits = KeyEdits::new();
+/// What the commands store for each key that they name.
+fn key_edits(commands: &[MetaCommand]) -> BTreeMap<Box<str>, Option<Arc<str>>> {
+    let mut edits = BTreeMap::new();
     for command in commands {
         let (id, value) = match command {
             MetaCommand::Put { data_info_id, value, .. } => (data_info_id, Some(value.clone())),
@@ -196,33 +41,6 @@ fn key_edits(commands: &[MetaCommand]) -> KeyEdits {
     edits
 }
 
-/// The clients that these edits would cut off. Edits that only widen access ask no node.
-async fn cut_offs(node: &dyn AdminNode, access: &AccessPolicy, edits: &KeyEdits) -> CutOffs {
-    let may_narrow = edits.iter().any(|(name, value)| {
-        let Some(earlier) = AccessKey::find(&node.meta(), name) else {
-            return !access.requires_keys && !AccessKey::any_exists(&node.meta());
-        };
-        let key = value.as_deref().and_then(|it| AccessKey::from_stored(&AccessKey::id(name), it));
-        key.is_none_or(|key| {
-            (key.born_ms, key.generation()) != (earlier.born_ms, earlier.generation())
-                || !gains(&earlier, Some(&key), false).is_empty()
-        })
-    });
-    if !may_narrow {
-        return CutOffs::default();
-    }
-    CutOffs::find(node, edits.clone(), access.requires_keys).await
-}
-
-/// Names the clients that the commands would cut off.
-pub(super) async fn foresee(
-    node: &dyn AdminNode,
-    access: &AccessPolicy,
-    commands: &[MetaCommand],
-) -> Vec<String> {
-    cut_offs(node, access, &key_edits(commands)).await.lines("would cut off")
-}
-
 /// Commits the commands in order, up to the first refusal. The response has `data`, and warns about
 /// each way in which access has changed.
 pub(super) async fn apply(
@@ -234,19 +52,19 @@ pub(super) async fn apply(
     apply_with_effects(node, access, commands, data, Vec::new(), Vec::new()).await
 }
 
-/// Like [`apply`], and then commits `writes`. If all succeed, the response also warns about their other `effects`.
+/// Like [`apply`], and then commits `writes`. If all succeed, the response also warns about their `side_effects`.
 pub(super) async fn apply_with_effects(
     node: &dyn AdminNode,
     access: &AccessPolicy,
     commands: Vec<MetaCommand>,
     data: Option<Value>,
-    effects: Vec<String>,
+    side_effects: Vec<String>,
     writes: Vec<ConfigWrite>,
 ) -> Result<HttpResponse, ApiError> {
     let edits = key_edits(&commands);
     let current = |name: &str| AccessKey::find(&node.meta(), name);
     let expected: Vec<_> = edits.keys().map(|name| current(name.as_ref())).collect();
-    let clients = cut_offs(node, access, &edits).await;
+    let clients = effects::cut_offs(node, access, &commands).await;
     // The commands were made before that wait, and must not undo a different change.
     let is_outdated = edits.iter().zip(expected).any(|((name, value), expected)| {
         let wanted =
@@ -269,8 +87,7 @@ pub(super) async fn apply_with_effects(
         outcome = split_refusal(node.write_config(write).await).map(|it| it.map(|_| affected));
     }
     let mut warnings = before.map_or_else(Vec::new, |before| {
-        let now = Restrictions::of(&node.meta());
-        [now.warnings(&before, access.requires_keys), now.losses(&before)].concat()
+        Restrictions::of(&node.meta()).changes(&before, access.requires_keys)
     });
     // The commands before a failed one have taken effect.
     let with_warnings = |why: String| {
@@ -283,117 +100,16 @@ pub(super) async fn apply_with_effects(
         Err(error) if warnings.is_empty() => return Err(error),
         Err(error) => return Ok(reply::refused(&with_warnings(error.to_string()))),
     };
-    warnings.splice(..0, effects);
-    if let more @ 1.. = warnings.len().saturating_sub(WARNINGS_MAX) {
-        warnings.truncate(WARNINGS_MAX);
-        warnings
-            .push(format!("the change has {more} more side effects; see `rollcall access list`"));
-    }
+    warnings.splice(..0, side_effects);
+    effects::shorten(&mut warnings);
     warnings.extend(clients.lines("cuts off"));
+    Ok(confirm(data, warnings, affected))
+}
+
+/// The response to a change that has affected this many connections of the node.
+pub(super) fn confirm(data: Option<Value>, warnings: Vec<String>, affected: u64) -> HttpResponse {
     let confirmation = ChangeResponse::confirmed(data, warnings);
     let mut response = reply::json(&confirmation);
     response.extensions_mut().insert(ChangeWarnings(confirmation.warnings));
-    Ok(reply::with_result(response, ChangeResult::Applied(affected)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Settings with these keys, each a name and the patterns that it may publish.
-    fn keys(keys: &[(&str, &str)]) -> Restrictions {
-        let keys = keys.iter().map(|(name, patterns)| {
-            let publish = patterns.split_whitespace().map(Pattern::from).collect();
-            (Box::from(*name), AccessKey::new(publish, Vec::new(), AdminRole::Nothing, 1))
-        });
-        Restrictions { keys: keys.collect(), ..Restrictions::default() }
-    }
-
-    #[test]
-    fn removing_the_last_key_opens_the_registry_unless_keys_are_required() {
-        let (none, one) = (keys(&[]), keys(&[("a", "x")]));
-
-        assert!(none.warnings(&one, false)[0].contains("the registry is open"));
-        assert!(none.warnings(&one, true).is_empty());
-        assert!(one.warnings(&keys(&[("a", "x"), ("b", "y")]), false).is_empty());
-    }
-
-    #[test]
-    fn the_first_key_widens_access_only_if_it_is_anonymous_or_keys_are_required() {
-        let (none, one) = (keys(&[]), keys(&[("a", "x")]));
-
-        assert!(one.warnings(&none, false).is_empty());
-        assert_eq!(one.warnings(&none, true), ["access is widened: key a may now publish x"]);
-        assert_eq!(
-            keys(&[(ANONYMOUS, "*")]).warnings(&none, false),
-            ["this opens the registry: anyone, even without a key, may publish *"]
-        );
-    }
-
-    #[test]
-    fn only_a_pattern_that_no_earlier_one_covers_is_wider() {
-        for (before, now, is_wider) in [
-            ("*", "shop.*", false),
-            ("shop.* pay", "pay shop.a*b", false),
-            ("shop", "shop#@#*#@#G", false),
-            ("shop.*", "shop*", true),
-            ("shop#@#*#@#G", "shop", true),
-            ("shop", "shop pay", true),
-        ] {
-            let warnings = keys(&[("a", now)]).warnings(&keys(&[("a", before)]), false);
-
-            assert_eq!(!warnings.is_empty(), is_wider, "{before} to {now}");
-        }
-    }
-
-    #[test]
-    fn another_secret_and_lost_permissions_are_named() {
-        let mut before = keys(&[]);
-        let key = AccessKey::new(vec!["x".into(), "y".into()], Vec::new(), AdminRole::Read, 2);
-        before.keys.insert("a".into(), key);
-
-        assert_eq!(
-            keys(&[("a", "x"), ("b", "z")]).losses(&before),
-            [
-                "the secret of key a has changed, so clients with the previous secret are refused",
-                "access is narrowed: key a had the permission to publish y",
-                "access is narrowed: key a lost the admin role read",
-            ]
-        );
-        assert!(before.losses(&before).is_empty());
-    }
-
-    #[test]
-    fn a_permission_for_configuration_entries_widens_access() {
-        let mut now = keys(&[]);
-        let key = AccessKey::new(Vec::new(), Vec::new(), AdminRole::Nothing, 1);
-        let key = key.with_config(vec!["*".into()], vec!["a.*".into()]);
-        now.keys.insert("a".into(), key);
-
-        assert_eq!(
-            now.warnings(&keys(&[("a", "")]), false),
-            [
-                "access is widened: key a may now read the config entries *",
-                "access is widened: key a may now write the config entries a.*",
-            ]
-        );
-    }
-
-    #[test]
-    fn a_higher_role_another_secret_and_a_shorter_blacklist_widen_access() {
-        let mut before = keys(&[("a", "x")]);
-        before.blacklist.publishers.insert([10, 0, 0, 7].into());
-        let mut now = keys(&[]);
-        let key = AccessKey::new(vec!["x".into()], Vec::new(), AdminRole::Read, 2);
-        now.keys.insert("a".into(), key);
-
-        assert_eq!(
-            now.warnings(&before, false),
-            [
-                "access is widened: key a may now publish x",
-                "access is widened: key a now has the admin role read",
-                "access is widened: the blacklist lost 1 of the addresses that may not publish",
-            ]
-        );
-    }
+    reply::with_result(response, ChangeResult::Applied(affected))
 }

@@ -16,7 +16,9 @@ use rollcall_io::clock::Clock;
 use rollcall_io::http::{OverTls, Preparation, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 use rollcall_meta_core::MetaState;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, PasswordClaim, derive_secret};
+use rollcall_meta_core::auth::{
+    ANONYMOUS, AccessKey, AdminRole, EffectiveKey, PasswordClaim, derive_secret,
+};
 use rollcall_protocol::nacos::credentials::is_issued_token;
 
 use super::config_store_rights::{ConfigRights, READ_DENIED, WRITE_DENIED};
@@ -185,7 +187,7 @@ fn authenticate(
         if is_operator_certificate(certificate) {
             return Some(CredentialCheck::Valid(by.with(AdminRole::Administer)));
         }
-        let key = AccessKey::find(meta_state, &certificate.name)?;
+        let key = EffectiveKey::find(meta_state, &certificate.name)?;
         let uses_configs = !key.read_config.is_empty() || !key.write_config.is_empty();
         let is_of_use = key.power() > AdminRole::Nothing || uses_configs;
         is_of_use.then(|| CredentialCheck::Valid(by.with(key.power())))
@@ -270,7 +272,8 @@ fn identify(
         return (GuessTarget::AdminToken, Some(grant));
     }
     let (name, secret) = given.split_once(':').unwrap_or_default();
-    let (Some(key), Some(root)) = (AccessKey::find(meta_state, name), &policy.root_secret) else {
+    let (Some(key), Some(root)) = (EffectiveKey::find(meta_state, name), &policy.root_secret)
+    else {
         return (GuessTarget::AdminToken, None);
     };
     let is_right = key.match_secret(root, name, secret, Clock::now().wall_ms).is_some();

@@ -4,7 +4,7 @@
 
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::MetaState;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, Pattern, Permission};
+use rollcall_meta_core::auth::{ANONYMOUS, EffectiveKey, Pattern, Permission};
 use rollcall_meta_core::config_store::ConfigKey;
 
 const EVERYTHING: &str = "*";
@@ -32,10 +32,10 @@ impl ConfigRights {
     /// The rights of an access key, which include those of the anonymous key.
     pub(super) fn of_key(name: &str, meta_state: &MetaState) -> Self {
         let mut rights = Self::default();
-        let keys = [name, ANONYMOUS].map(|name| AccessKey::find(meta_state, name));
+        let keys = [name, ANONYMOUS].map(|name| EffectiveKey::find(meta_state, name));
         for key in keys.into_iter().flatten() {
-            rights.read.extend(key.read_config);
-            rights.write.extend(key.write_config);
+            rights.read.extend_from_slice(&key.read_config);
+            rights.write.extend_from_slice(&key.write_config);
         }
         rights
     }

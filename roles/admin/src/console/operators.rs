@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use maud::{Markup, html};
 use rollcall_base::http::reply::ApiError;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole};
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, is_access_id};
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::cluster_settings::is_record;
 use rollcall_meta_core::overrides::is_override_id;
@@ -168,7 +168,7 @@ fn centers(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
 
 /// Whether another section of the page shows this value.
 fn is_shown_elsewhere(id: &DataInfoId) -> bool {
-    AccessKey::is_key_id(id) || Center::is_center_id(id) || is_override_id(id) || is_reserved(id)
+    is_access_id(id) || Center::is_center_id(id) || is_override_id(id) || is_reserved(id)
 }
 
 fn provided(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, ApiError> {

@@ -1,6 +1,6 @@
-//! Access keys, and the tokens of Nacos. A response may hold a secret, so no type has `Debug`.
+//! Access keys, roles, and the tokens of Nacos. A response may hold a secret, so no type has `Debug`.
 
-use rollcall_meta_core::auth::{AdminRole, Pattern};
+use rollcall_meta_core::auth::{AdminRole, Pattern, PatternSet};
 use serde::{Deserialize, Serialize};
 
 /// An item of `/api/access`, and the data of `/api/access/add` and `/api/access/rotate`.
@@ -14,6 +14,9 @@ pub struct KeyDescription {
     pub may: AdminRole,
     pub read_config: Vec<Pattern>,
     pub write_config: Vec<Pattern>,
+    /// The roles that the key has. The other fields do not include their permissions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub roles: Vec<String>,
     /// `None` for a key that has only its first generated secret.
     #[serde(flatten)]
     pub credentials: Option<KeyCredentials>,
@@ -51,6 +54,22 @@ pub struct KeyPreviewResponse {
 pub struct KeyPreview {
     /// Lines that name the clients that the change would cut off.
     pub cut_offs: Vec<String>,
+}
+
+/// An item of `/api/access/roles`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RoleDescription {
+    pub role: String,
+    /// The permissions that were given in the form of Nacos, each as `ACTION:RESOURCE`.
+    pub permissions: Vec<String>,
+    /// The permissions that were given as patterns.
+    #[serde(flatten)]
+    pub patterns: PatternSet,
+    pub may: AdminRole,
+    pub members: Vec<String>,
+    pub imported: bool,
+    pub changed_since_import: bool,
 }
 
 /// The data of `/api/access/import`.

@@ -23,6 +23,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor;
 use rollcall_io::host::interfaces;
 use rollcall_io::links::LinkEndpoint;
+use rollcall_meta_core::auth::AccessRole;
 use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
 };
@@ -213,7 +214,15 @@ impl admin::AdminNode for Control {
     }
 
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {
-        let admitted = self.settings.admit(&command);
+        let cluster = match &command {
+            MetaCommand::Put { data_info_id: id, .. } if AccessRole::is_role_id(id) => {
+                self.cluster()
+            }
+            _ => None,
+        };
+        let supported = cluster.map_or(Ok(()), |it| it.check_roles_supported());
+        let admitted = supported.map_err(ProposalError::OlderNodes);
+        let admitted = admitted.and_then(|()| self.settings.admit(&command));
         let commit = self.committer();
         let result: Pending<_> = match (admitted, command) {
             (Err(why), _) => Box::pin(ready(Err(why))),

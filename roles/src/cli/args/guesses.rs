@@ -104,7 +104,7 @@ const COMMAND_TIPS: &[(&str, &str)] = &[
     ("validate|check", CHECK),
     (
         "acl|auth|user|users|role|roles|token|key|keys",
-        "`rollcall access` manages access keys and their permissions",
+        "`rollcall access` manages access keys, users and roles",
     ),
     ("login", CREDENTIALS),
     ("cert|certs|certificate", "`rollcall tls` creates and revokes certificates"),

@@ -464,6 +464,49 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic { path: "rollcall access list", details: "", examples: &["rollcall access list"] },
     HelpTopic {
+        path: "rollcall access list-roles",
+        details: "",
+        examples: &["rollcall access list-roles"],
+    },
+    HelpTopic {
+        path: "rollcall access add-user",
+        details: "",
+        examples: &["rollcall access add-user ann --role shop --password-file password.txt"],
+    },
+    HelpTopic {
+        path: "rollcall access reset-password",
+        details: "",
+        examples: &["rollcall access reset-password ann --password-file password.txt"],
+    },
+    HelpTopic {
+        path: "rollcall access remove-user",
+        details: "",
+        examples: &["rollcall access remove-user ann"],
+    },
+    HelpTopic {
+        path: "rollcall access add-role",
+        details: "A resource is `NAMESPACE:GROUP:` followed by `*`, `naming/SERVICE` or `config/DATA_ID`, and `*` matches any text.\n\
+                  The other options take the patterns of `add-key`. A role that exists keeps its members.",
+        examples: &[
+            "rollcall access add-role shop --permission 'rw:shop:*:*' --permission 'r:public:*:naming/*'",
+        ],
+    },
+    HelpTopic {
+        path: "rollcall access remove-role",
+        details: "",
+        examples: &["rollcall access remove-role shop"],
+    },
+    HelpTopic {
+        path: "rollcall access bind",
+        details: "",
+        examples: &["rollcall access bind ann shop"],
+    },
+    HelpTopic {
+        path: "rollcall access unbind",
+        details: "",
+        examples: &["rollcall access unbind ann shop"],
+    },
+    HelpTopic {
         path: "rollcall tls",
         details: "Use these commands if you have no certificate authority of your own. They change local files only.",
         examples: &["rollcall tls init --name prod --hosts 10.0.0.1,10.0.0.2,10.0.0.3"],

@@ -10,8 +10,8 @@ use rollcall_io::executor::rt;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, derive_secret, password_id, password_salt};
 use rollcall_meta_core::{MetaCommand, MetaState};
 
-use crate::api::openness;
 use crate::node::AdminNode;
+use crate::operations::access::effects;
 
 /// Links the provisional logins to the keys that `commands` create. Hashing is slow, so it is skipped
 /// unless the keys would cut off a client.
@@ -24,7 +24,7 @@ pub(super) async fn link(
         return;
     };
     let has_new_keys = commands.iter().any(|it| new_key(&node.meta(), it).is_some());
-    if !has_new_keys || openness::foresee(node, access, commands).await.is_empty() {
+    if !has_new_keys || effects::foresee(node, access, commands).await.is_empty() {
         return;
     }
     let (until, now_ms) = (node.monotonic() + limits::RESTORE_LINK_TIME_MAX, node.wall_ms());

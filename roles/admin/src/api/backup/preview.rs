@@ -5,13 +5,14 @@
 use rollcall_base::admin_api::backup::RetainedCredential;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, SecretChange};
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AccessRole, SecretChange};
 use rollcall_meta_core::{Blacklist, MetaCommand, MetaState, OffApp, replicas_id};
 use rollcall_protocol::model::names::DataInfoId;
 
 use super::{logins, retained};
-use crate::api::{ApiCall, keys, openness};
+use crate::api::{ApiCall, keys};
 use crate::node::AdminNode;
+use crate::operations::access::effects;
 use crate::operations::settings;
 
 pub use rollcall_base::admin_api::backup::{
@@ -48,7 +49,7 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
         );
     }
     logins::link(node, &call.access, &mut commands).await;
-    preview.cut_offs = openness::foresee(node, &call.access, &commands).await;
+    preview.cut_offs = effects::foresee(node, &call.access, &commands).await;
     Ok(reply::json(&preview))
 }
 
@@ -61,9 +62,13 @@ fn add_command(
     let value = |id: &DataInfoId, details| value_change(state, id, details);
     match command {
         MetaCommand::Put { data_info_id: id, value: text, .. } => {
-            match AccessKey::from_stored(id, text) {
-                Some(key) => add_key(preview, state, id, &key, now_ms),
-                None => preview.changes.push(value(id, Vec::new())),
+            if let Some(key) = AccessKey::from_stored(id, text) {
+                add_key(preview, state, id, &key, now_ms);
+            } else if let Some(role) = AccessRole::from_stored(id, text) {
+                let details = effects::role_changes(state.roles().find(id.data_id()), &role);
+                preview.changes.push(value(id, details));
+            } else {
+                preview.changes.push(value(id, Vec::new()));
             }
         }
         MetaCommand::Remove { data_info_id: id, .. } if has_value(state, id) => {
@@ -122,7 +127,7 @@ fn add_key(
     if !details.is_empty() {
         preview.warnings.push(format!("key {name}: the restore {}", details.join(", and ")));
     }
-    details.extend(openness::permission_changes(existing.as_ref(), key));
+    details.extend(effects::permission_changes(existing.as_ref(), key));
     if details.is_empty() && existing.is_some() {
         details.push("changes neither its secrets nor what it may do".to_owned());
     }
@@ -133,6 +138,10 @@ fn add_key(
 fn value_change(state: &MetaState, id: &DataInfoId, details: Vec<String>) -> SettingChange {
     let (kind, name) = match AccessKey::is_key_id(id) {
         true => (SettingKind::Key, id.data_id().to_owned()),
+        // The commands of earlier releases know no other kind for it.
+        false if AccessRole::is_role_id(id) => {
+            (SettingKind::Value, format!("role {}", id.data_id()))
+        }
         false => (SettingKind::Value, id.to_string()),
     };
     SettingChange { kind, name, action: storing(has_value(state, id)), details }

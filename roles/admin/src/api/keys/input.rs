@@ -1,36 +1,27 @@
 //! Reads the names, secrets and times of requests that change keys. No error quotes a secret.
 
-use rollcall_base::auth::passwords::{hash_password, matches_hash};
 use rollcall_base::config::password_text::check_password;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_io::executor::rt;
-use rollcall_meta_core::auth::{PasswordHash, password_salt};
+use rollcall_meta_core::auth::{AdminRole, PasswordHash};
 use serde_json::Value;
 
 use crate::api::ApiCall;
+use crate::operations::access::{self, plan};
 
 pub(super) fn invalid(name: &'static str, why: impl Into<String>) -> ApiError {
     ApiError::Parameter { name, why: why.into() }
 }
 
-/// Accepts what Nacos accepts as a user name, as far as a request parameter can carry it.
 pub(super) fn user_name(name: &str) -> Result<&str, ApiError> {
-    let limit = limits::NAME_BYTES_MAX;
-    if name.is_empty()
-        || name.trim() != name
-        || name.len() > limit
-        || name.contains(char::is_control)
-    {
-        return Err(invalid(
-            "name",
-            format!(
-                "must have 1 to {limit} bytes, no control character, and no whitespace at either end"
-            ),
-        ));
-    }
-    Ok(name)
+    plan::check_name(name).map(|()| name).map_err(|why| invalid("name", why))
+}
+
+/// The parameter `may`.
+pub(super) fn admin_role(call: &ApiCall) -> Result<AdminRole, ApiError> {
+    let may = call.params.value("may").map_or(Ok(AdminRole::Nothing), str::parse);
+    may.map_err(|why: &str| invalid("may", why))
 }
 
 /// The name of a key that exists or gets a password.
@@ -71,14 +62,7 @@ pub(super) async fn password_hash(
     let Some(root) = &call.access.root_secret else {
         return Ok(None);
     };
-    let salt = password_salt(root, name(call)?);
-    let hashed = rt::on_thread(move || {
-        let current = current.filter(|it| matches_hash(password.as_bytes(), it));
-        current.or_else(|| hash_password(password.as_bytes(), salt))
-    });
-    hashed.await.flatten().map(Some).ok_or_else(|| ApiError::Unavailable {
-        why: "cannot start a thread to hash the password; retry".to_owned(),
-    })
+    access::password_hash(root, name(call)?, password, current).await.map(Some)
 }
 
 /// The end of a period, given as `untilMs` or as `forMs` from now.

@@ -18,6 +18,7 @@ use super::{input, obstacle, put};
 use crate::api::{ApiCall, meta, openness};
 use crate::auth::audit::with_detail;
 use crate::node::AdminNode;
+use crate::operations::access::plan;
 use crate::operations::settings;
 
 /// The length of the shortest signing key in Base64, without padding.
@@ -86,7 +87,11 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     if is_change && let Some(why) = obstacle(node, call, name, &key).await? {
         return Ok(with_detail(reply::refused(&why), format!("name={name:?}")));
     }
-    let commands = Vec::from_iter((is_change && !is_dry_run).then(|| put(node, name, &key)));
+    let mut commands = Vec::new();
+    if is_change && !is_dry_run {
+        commands = plan::clear_stale_bindings(&node.meta(), name);
+        commands.push(put(node, name, &key));
+    }
     let data = json!(ImportedKey {
         access_key: name.to_owned(),
         outcome: outcome.to_owned(),

@@ -1,24 +1,43 @@
-//! Turns the patterns of a request into those that a key stores.
+//! Turns the patterns of a request into those that a key or a role stores.
 //!
 //! Stored patterns are literal, and the default namespace is `DEFAULT_INSTANCE_ID` for services and
 //! `public` for config entries. A pattern that names it in another way is stored together
 //! with that spelling. Every release therefore reads a stored key in the same way.
 
-use rollcall_meta_core::auth::{AccessKey, Pattern, Permission};
+use rollcall_meta_core::auth::{Pattern, PatternSet, Permission};
 use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
 use rollcall_protocol::model::names::DEFAULT_INSTANCE_ID;
 
-/// The patterns to store for a list that is separated by commas. A pattern that the `existing` key
-/// already has keeps its meaning, so repeating a command never widens access.
-pub(super) fn parse(
+use crate::api::ApiCall;
+
+/// The patterns in the parameters `publish`, `subscribe`, `readConfig` and `writeConfig`.
+pub(super) fn from_request<'a>(
+    call: &ApiCall,
+    stored: &dyn Fn(Permission) -> &'a [Pattern],
+    warnings: &mut Vec<String>,
+) -> PatternSet {
+    let mut read = |parameter, permission| {
+        let list = call.params.value(parameter).unwrap_or_default();
+        parse(list, permission, stored(permission), warnings)
+    };
+    PatternSet {
+        publish: read("publish", Permission::Publish),
+        subscribe: read("subscribe", Permission::Subscribe),
+        read_config: read("readConfig", Permission::ReadConfig),
+        write_config: read("writeConfig", Permission::WriteConfig),
+    }
+}
+
+/// The patterns to store for a list that is separated by commas. A pattern that is `stored` already
+/// keeps its meaning, so repeating a command never widens access.
+fn parse(
     list: &str,
     permission: Permission,
-    existing: Option<&AccessKey>,
+    stored: &[Pattern],
     warnings: &mut Vec<String>,
 ) -> Vec<Pattern> {
     let texts = list.split(',').map(str::trim).filter(|it| !it.is_empty());
     let mut patterns = Vec::from_iter(texts.map(Pattern::from));
-    let stored = existing.map_or(&[][..], |it| it.patterns(permission));
     let default = match permission {
         Permission::Publish | Permission::Subscribe => DEFAULT_INSTANCE_ID,
         Permission::ReadConfig | Permission::WriteConfig => DEFAULT_NAMESPACE,
@@ -51,8 +70,6 @@ pub(super) fn parse(
 
 #[cfg(test)]
 mod tests {
-    use rollcall_meta_core::auth::AdminRole;
-
     use super::*;
 
     #[test]
@@ -71,7 +88,7 @@ mod tests {
                 (Permission::Publish, DEFAULT_INSTANCE_ID),
                 (Permission::ReadConfig, DEFAULT_NAMESPACE),
             ] {
-                let patterns = parse(text, permission, None, &mut Vec::new());
+                let patterns = parse(text, permission, &[], &mut Vec::new());
 
                 let is_covered = patterns.iter().any(|it| it.covers_names(["a", default, "G"]));
                 assert_eq!(is_covered, expected, "{text} in {default}");
@@ -86,7 +103,7 @@ mod tests {
         {
             let mut warnings = Vec::new();
 
-            parse(text, Permission::Publish, None, &mut warnings);
+            parse(text, Permission::Publish, &[], &mut warnings);
 
             assert_eq!(warnings.len(), warning_count, "{text}");
         }
@@ -95,14 +112,13 @@ mod tests {
     #[test]
     fn repeating_a_pattern_leaves_a_stored_key_as_it_is() {
         let text = "a#@#public";
-        let both = parse(text, Permission::Publish, None, &mut Vec::new());
+        let both = parse(text, Permission::Publish, &[], &mut Vec::new());
         for (stored, warning_count) in [(vec![Pattern::from(text)], 1), (both, 0)] {
-            let key = AccessKey::new(stored, Vec::new(), AdminRole::Nothing, 1);
             let mut warnings = Vec::new();
 
-            let patterns = parse(text, Permission::Publish, Some(&key), &mut warnings);
+            let patterns = parse(text, Permission::Publish, &stored, &mut warnings);
 
-            assert_eq!((patterns, warnings.len()), (key.publish, warning_count));
+            assert_eq!((patterns, warnings.len()), (stored, warning_count));
         }
     }
 }

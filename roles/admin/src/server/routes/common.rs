@@ -8,6 +8,7 @@ use rollcall_meta_core::auth::AdminRole::Administer;
 
 use super::{Route, administer, get, operate, post_query, set_switches, vital};
 use crate::api::instances::{self, OverrideAction};
+use crate::api::keys::users::UserRequest;
 use crate::api::{
     backup, busiest, centers, cluster, config_store, health, history, keys, links, load, search,
     switches, time_scale, voters,
@@ -84,6 +85,14 @@ pub(super) fn settings() -> Vec<Route> {
         get("/api/access/nacos-tokens", keys::nacos::show_tokens),
         administer("/api/access/nacos-tokens/accept", keys::nacos::accept_tokens).with_secrets(),
         administer("/api/access/nacos-tokens/refuse", keys::nacos::refuse_tokens).with_secrets(),
+        get("/api/access/roles", keys::users::list_roles),
+        change_access("/api/access/users/add", UserRequest::AddUser),
+        change_access("/api/access/users/remove", UserRequest::RemoveUser),
+        change_access("/api/access/users/password", UserRequest::ResetPassword),
+        change_access("/api/access/roles/add", UserRequest::AddRole),
+        change_access("/api/access/roles/remove", UserRequest::RemoveRole),
+        change_access("/api/access/roles/bind", UserRequest::Bind),
+        change_access("/api/access/roles/unbind", UserRequest::Unbind),
         get("/api/centers", centers::list),
         administer("/api/centers/add", centers::add),
         administer("/api/centers/remove", centers::remove),
@@ -109,4 +118,8 @@ pub(super) fn settings() -> Vec<Route> {
         administer("/api/config/gray/stop", config_store::gray::stop).configs(Write),
         administer("/api/configs/import", config_store::import).configs(Write),
     ]
+}
+
+fn change_access(path: &'static str, request: UserRequest) -> Route {
+    administer(path, with(keys::users::change, request)).with_secrets().removes(Revoked)
 }

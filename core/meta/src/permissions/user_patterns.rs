@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use rollcall_meta_core::auth::Pattern;
-use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
+use super::{Pattern, PatternSet};
+use crate::config_store::DEFAULT_NAMESPACE;
 use rollcall_protocol::model::names::DEFAULT_INSTANCE_ID;
 use serde::Serialize;
 
@@ -17,6 +17,18 @@ pub struct UserPatterns {
     subscribe: BTreeSet<String>,
     read_config: BTreeSet<String>,
     write_config: BTreeSet<String>,
+}
+
+impl From<UserPatterns> for PatternSet {
+    fn from(all: UserPatterns) -> Self {
+        let list = |texts: BTreeSet<String>| texts.iter().map(|it| Pattern::from(&**it)).collect();
+        Self {
+            publish: list(all.publish),
+            subscribe: list(all.subscribe),
+            read_config: list(all.read_config),
+            write_config: list(all.write_config),
+        }
+    }
 }
 
 impl UserPatterns {
@@ -66,5 +78,35 @@ impl UserPatterns {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn permissions_are_never_widened() {
+        let mut patterns = UserPatterns::default();
+        for resource in [
+            "p*:*:*",
+            "public:*:*",
+            "DEFAULT_INSTANCE_ID:*:*",
+            "a|b:*:*",
+            "prod",
+            "prod:*:shop",
+            "a:*:naming/x#@#*",
+        ] {
+            assert!(patterns.add(resource, "rw", false).is_err(), "{resource}");
+        }
+        patterns.add(":*:*", "r", false).unwrap();
+        patterns.add("prod:PAY:config/db*", "w", false).unwrap();
+
+        let expected = json!({
+            "publish": [], "subscribe": ["*#@#DEFAULT_INSTANCE_ID"], "readConfig": ["*#@#public"], "writeConfig": ["db*#@#prod#@#PAY"],
+        });
+        assert_eq!(json!(patterns), expected);
     }
 }

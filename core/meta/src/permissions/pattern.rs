@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -12,9 +13,9 @@ use rollcall_protocol::model::names::DataInfoId;
 const SEPARATOR: &str = "#@#";
 
 /// `dataId`, or `dataId#@#instanceId#@#group`. In each part, `*` matches any text.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Pattern(Box<str>);
+pub struct Pattern(Arc<str>);
 
 impl From<&str> for Pattern {
     fn from(text: &str) -> Self {

@@ -1,0 +1,197 @@
+//! What a key may do once its roles are counted. Every permission check uses this.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+
+use super::{AccessKey, AccessRole, AccessRoles, KeyEdits, Permission};
+use crate::{MetaCommand, MetaState};
+
+/// A key with the permissions and the admin role of its roles. It is never stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EffectiveKey(AccessKey);
+
+impl Deref for EffectiveKey {
+    type Target = AccessKey;
+
+    fn deref(&self) -> &AccessKey {
+        &self.0
+    }
+}
+
+impl EffectiveKey {
+    fn new(name: &str, mut key: AccessKey, roles: &AccessRoles) -> Self {
+        let own = Vec::from_iter(roles.names_of(name).filter_map(|it| roles.find(it)));
+        if own.is_empty() {
+            return Self(key);
+        }
+        let merged = |permission| {
+            let of_roles = own.iter().flat_map(|it| it.permissions.all_patterns(permission));
+            let mut seen = BTreeSet::new();
+            let all = key.patterns(permission).iter().chain(of_roles);
+            Vec::from_iter(all.filter(|it| seen.insert(*it)).cloned())
+        };
+        [key.publish, key.subscribe, key.read_config, key.write_config] =
+            Permission::ALL.map(merged);
+        key.power = own.iter().map(|it| it.permissions.may).chain([key.power()]).max();
+        Self(key)
+    }
+
+    /// Returns the key with this name.
+    pub fn find(settings: &MetaState, name: &str) -> Option<Self> {
+        Some(Self::new(name, AccessKey::find(settings, name)?, settings.roles()))
+    }
+
+    /// Returns all keys by name.
+    pub fn all(settings: &MetaState) -> BTreeMap<Box<str>, Self> {
+        let keys = AccessKey::all(settings).into_iter().map(|(name, key)| {
+            let key = Self::new(&name, key, settings.roles());
+            (name, key)
+        });
+        keys.collect()
+    }
+
+    /// What these commands would make of each key that they name, or whose permissions they change
+    /// through a role.
+    pub fn edits(settings: &MetaState, commands: &[MetaCommand]) -> KeyEdits {
+        let (mut keys, mut roles) = (BTreeMap::new(), BTreeMap::new());
+        for command in commands {
+            let (id, value) = match command {
+                MetaCommand::Put { data_info_id, value, .. } => (data_info_id, Some(value)),
+                MetaCommand::Remove { data_info_id, .. } => (data_info_id, None),
+                _ => continue,
+            };
+            if AccessKey::is_key_id(id) {
+                keys.insert(id.data_id(), value.and_then(|it| AccessKey::from_stored(id, it)));
+            } else if AccessRole::is_role_id(id) {
+                roles.insert(id.data_id(), value.and_then(|it| AccessRole::from_stored(id, it)));
+            }
+        }
+        let members = BTreeSet::from_iter(roles.iter().flat_map(|(name, after)| {
+            affected_members(settings.roles().find(name), after.as_ref())
+        }));
+        let edited = (!roles.is_empty()).then(|| settings.roles().edited(roles));
+        let after = edited.as_ref().unwrap_or(settings.roles());
+        let mut edits = KeyEdits::new();
+        for name in members.into_iter().filter(|it| !keys.contains_key(&**it)) {
+            if let Some(key) = AccessKey::find(settings, &name) {
+                let value = Self::new(&name, key, after).value();
+                edits.insert(name, Some(value));
+            }
+        }
+        for (name, key) in keys {
+            edits.insert(name.into(), key.map(|it| Self::new(name, it, after).value()));
+        }
+        edits
+    }
+
+    pub(super) fn into_key(self) -> AccessKey {
+        self.0
+    }
+}
+
+/// The members whose permissions may differ when one role replaces another.
+fn affected_members(before: Option<&AccessRole>, after: Option<&AccessRole>) -> Vec<Box<str>> {
+    let none = AccessRole::default();
+    let (before, after) = (before.unwrap_or(&none), after.unwrap_or(&none));
+    if before.permissions == after.permissions {
+        before.members.symmetric_difference(&after.members).cloned().collect()
+    } else {
+        before.members.union(&after.members).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auth::{ANONYMOUS, AccessKeys, AdminRole, NacosPermission, RolePermissions};
+    use rollcall_protocol::model::names::DataInfoId;
+
+    fn put_key(name: &str) -> MetaCommand {
+        let key = AccessKey::new(vec!["own".into()], Vec::new(), AdminRole::Nothing, 1);
+        MetaCommand::Put { data_info_id: AccessKey::id(name), version: 1, value: key.value() }
+    }
+
+    fn put_role(name: &str, resource: &str, members: &[&str], version: i64) -> MetaCommand {
+        let nacos = vec![NacosPermission::new(resource, "rw", false).unwrap()];
+        let role = AccessRole {
+            permissions: RolePermissions { nacos, may: AdminRole::Read, ..Default::default() },
+            members: members.iter().map(|&it| it.into()).collect(),
+            imported: None,
+        };
+        MetaCommand::Put { data_info_id: AccessRole::id(name), version, value: role.value() }
+    }
+
+    fn after(commands: impl IntoIterator<Item = MetaCommand>) -> MetaState {
+        let mut settings = MetaState::default();
+        for command in commands {
+            settings.apply(command).unwrap();
+            // Later commands must replace the cached roles.
+            settings.roles();
+        }
+        settings
+    }
+
+    fn may_publish(settings: &MetaState, key: &str, service: &str, namespace: &str) -> bool {
+        let mut keys = AccessKeys::new(None);
+        keys.reload(settings);
+        keys.allows(Some(key), Permission::Publish, &DataInfoId::new(service, namespace, "G"))
+    }
+
+    #[test]
+    fn a_member_has_its_own_permissions_and_those_of_its_roles() {
+        let settings =
+            after([put_key("ann"), put_key("bob"), put_role("shop", "shop:*:*", &["ann"], 1)]);
+
+        assert!(may_publish(&settings, "ann", "cart", "shop"));
+        assert!(may_publish(&settings, "ann", "own", "payroll"));
+        assert!(!may_publish(&settings, "ann", "cart", "payroll"));
+        assert!(!may_publish(&settings, "bob", "cart", "shop"));
+        assert_eq!(EffectiveKey::find(&settings, "ann").unwrap().power(), AdminRole::Read);
+        assert_eq!(AccessKey::find(&settings, "ann").unwrap().power(), AdminRole::Nothing);
+    }
+
+    #[test]
+    fn a_change_or_a_removal_of_a_role_reaches_its_members() {
+        let start = || [put_key("ann"), put_role("team", "shop:*:*", &["ann"], 1)].into_iter();
+        let removal = MetaCommand::Remove { data_info_id: AccessRole::id("team"), version: 1 };
+
+        let changed = after(start().chain([put_role("team", "payroll:*:*", &["ann"], 2)]));
+        let removed = after(start().chain([removal]));
+
+        assert!(may_publish(&changed, "ann", "cart", "payroll"));
+        assert!(!may_publish(&changed, "ann", "cart", "shop"));
+        assert!(!may_publish(&removed, "ann", "cart", "shop"));
+    }
+
+    #[test]
+    fn a_role_is_no_key_and_grants_nothing_to_clients_without_one() {
+        let role = put_role("ann", "shop:*:*", &["ann", ANONYMOUS], 1);
+        let (alone, with_keys) = (after([role.clone()]), after([role, put_key(ANONYMOUS)]));
+
+        assert!(!AccessKey::any_exists(&alone) && AccessKey::all(&alone).is_empty());
+        assert!(!may_publish(&with_keys, "ann", "cart", "shop"));
+    }
+
+    #[test]
+    fn the_edits_of_commands_equal_their_result_and_name_only_affected_keys() {
+        let start = [
+            put_key("ann"),
+            put_key("bob"),
+            put_key("eve"),
+            put_role("team", "shop:*:*", &["ann", "bob"], 1),
+        ];
+        for (commands, names) in [
+            (vec![put_role("team", "shop:*:*", &["ann", "eve", "gone"], 2)], vec!["bob", "eve"]),
+            (vec![put_role("team", "payroll:*:*", &["ann"], 2)], vec!["ann", "bob"]),
+            (vec![put_role("more", "a:*:*", &["new"], 1), put_key("new")], vec!["new"]),
+        ] {
+            let edits = EffectiveKey::edits(&after(start.clone()), &commands);
+
+            let result = after(start.iter().cloned().chain(commands));
+            let expected = names.into_iter().map(|name| {
+                (name.into(), EffectiveKey::find(&result, name).map(|key| key.value()))
+            });
+            assert_eq!(edits, expected.collect());
+        }
+    }
+}

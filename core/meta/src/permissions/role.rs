@@ -1,0 +1,193 @@
+//! Roles: named sets of permissions that several keys share.
+//!
+//! A role is one stored value with its permissions and its members. One commit therefore changes what all
+//! its members may do, and no change of a key can alter a binding.
+//!
+//! Roles are stored in the group of the keys, because every release lets only administrators write to it.
+//! A value in another group could have been put there with the role `operate` before an upgrade.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ANONYMOUS, AdminRole, ImportState, Pattern, Permission, STORE_GROUP, UserPatterns};
+use rollcall_protocol::model::names::DataInfoId;
+
+/// The first link protocol whose nodes know roles.
+pub const ROLE_PROTOCOL: u8 = 13;
+/// The instance id that tells a role from a key in their group.
+const STORE_INSTANCE_ID: &str = "ROLE";
+
+/// The patterns of the four permissions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct PatternSet {
+    pub publish: Vec<Pattern>,
+    pub subscribe: Vec<Pattern>,
+    pub read_config: Vec<Pattern>,
+    pub write_config: Vec<Pattern>,
+}
+
+impl PatternSet {
+    /// Returns the patterns of one permission.
+    pub fn of(&self, permission: Permission) -> &[Pattern] {
+        match permission {
+            Permission::Publish => &self.publish,
+            Permission::Subscribe => &self.subscribe,
+            Permission::ReadConfig => &self.read_config,
+            Permission::WriteConfig => &self.write_config,
+        }
+    }
+}
+
+/// A permission as Nacos writes it. Its translation is stored too, so its meaning never changes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NacosPermission {
+    /// `NAMESPACE:GROUP:TYPE/NAME`.
+    pub resource: String,
+    /// `r`, `w` or `rw`.
+    pub action: String,
+    pub patterns: PatternSet,
+}
+
+impl NacosPermission {
+    /// Translates a permission, or returns why it has no equivalent. See [`UserPatterns::add`].
+    pub fn new(resource: &str, action: &str, is_nacos_3: bool) -> Result<Self, &'static str> {
+        if !["r", "w", "rw"].contains(&action) {
+            return Err("the action must be r, w or rw");
+        }
+        if resource.contains(char::is_control) {
+            return Err("a resource must have no control character");
+        }
+        let mut patterns = UserPatterns::default();
+        patterns.add(resource, action, is_nacos_3)?;
+        Ok(Self {
+            resource: resource.to_owned(),
+            action: action.to_owned(),
+            patterns: patterns.into(),
+        })
+    }
+
+    /// Whether it was made from this resource and action.
+    pub fn is(&self, resource: &str, action: &str) -> bool {
+        self.resource == resource && self.action == action
+    }
+}
+
+/// What the members of a role may do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RolePermissions {
+    pub patterns: PatternSet,
+    pub may: AdminRole,
+    pub nacos: Vec<NacosPermission>,
+}
+
+impl RolePermissions {
+    /// The patterns of one permission, in whichever form they were given.
+    pub fn all_patterns(&self, permission: Permission) -> impl Iterator<Item = &Pattern> {
+        let translated = self.nacos.iter().flat_map(move |it| it.patterns.of(permission));
+        self.patterns.of(permission).iter().chain(translated)
+    }
+}
+
+/// A role, as stored in the admin settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccessRole {
+    pub permissions: RolePermissions,
+    /// The names of the keys that have the role. A name without a key grants nothing, and is removed
+    /// before a key gets it.
+    pub members: BTreeSet<Box<str>>,
+    /// Set for a role of Nacos.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub imported: Option<ImportState>,
+}
+
+impl AccessRole {
+    /// Returns the id under which the role with this name is stored.
+    pub fn id(name: &str) -> DataInfoId {
+        DataInfoId::new(name, STORE_INSTANCE_ID, STORE_GROUP)
+    }
+
+    /// Returns whether a stored value's id is that of a role.
+    pub fn is_role_id(id: &DataInfoId) -> bool {
+        id.group() == STORE_GROUP && id.instance_id() == STORE_INSTANCE_ID
+    }
+
+    /// Returns the role in a stored value, if it is one.
+    pub fn from_stored(id: &DataInfoId, value: &str) -> Option<Self> {
+        Self::is_role_id(id).then(|| serde_json::from_str(value).ok())?
+    }
+
+    /// Returns the role as a stored JSON value.
+    pub fn value(&self) -> Arc<str> {
+        serde_json::to_string(self).expect("strings always serialize to JSON").into()
+    }
+
+    /// The number of patterns that the role adds to keys, which each core keeps in memory.
+    pub fn bound_patterns(&self) -> usize {
+        let counts = Permission::ALL.map(|it| self.permissions.all_patterns(it).count());
+        counts.iter().sum::<usize>().saturating_mul(self.members.len())
+    }
+}
+
+/// All roles, with an index by member.
+#[derive(Clone, Debug, Default)]
+pub struct AccessRoles {
+    by_name: BTreeMap<Arc<str>, Arc<AccessRole>>,
+    by_member: BTreeMap<Box<str>, Vec<Arc<str>>>,
+}
+
+impl AccessRoles {
+    /// Reads the roles among stored values.
+    pub(crate) fn read<'a>(values: impl Iterator<Item = (&'a DataInfoId, &'a str)>) -> Self {
+        let roles = values.filter_map(|(id, value)| {
+            let role = AccessRole::from_stored(id, value)?;
+            Some((id.data_id().into(), Arc::new(role)))
+        });
+        Self::new(roles.collect())
+    }
+
+    fn new(by_name: BTreeMap<Arc<str>, Arc<AccessRole>>) -> Self {
+        let mut by_member = BTreeMap::<_, Vec<_>>::new();
+        for (name, role) in &by_name {
+            // What all clients may do is stated in one place: the key `anonymous` itself.
+            for member in role.members.iter().filter(|it| &***it != ANONYMOUS) {
+                by_member.entry(member.clone()).or_default().push(Arc::clone(name));
+            }
+        }
+        Self { by_name, by_member }
+    }
+
+    /// These roles with the named ones replaced, or removed.
+    #[must_use]
+    pub(crate) fn edited(&self, edits: BTreeMap<&str, Option<AccessRole>>) -> Self {
+        let mut by_name = self.by_name.clone();
+        for (name, role) in edits {
+            match role {
+                Some(role) => by_name.insert(name.into(), Arc::new(role)),
+                None => by_name.remove(name),
+            };
+        }
+        Self::new(by_name)
+    }
+
+    pub fn find(&self, name: &str) -> Option<&AccessRole> {
+        self.by_name.get(name).map(|role| &**role)
+    }
+
+    /// Iterates over all roles, ordered by name.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &AccessRole)> {
+        self.by_name.iter().map(|(name, role)| (&**name, &**role))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.by_name.is_empty()
+    }
+
+    /// The names of the roles that list this key, in order.
+    pub fn names_of<'a>(&'a self, user: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.by_member.get(user).into_iter().flatten().map(|name| &**name)
+    }
+}

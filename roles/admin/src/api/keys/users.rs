@@ -1,0 +1,145 @@
+//! The routes below `/api/access/users` and `/api/access/roles`.
+
+use rollcall_base::admin_api::access::{KeyPreview, KeyPreviewResponse, RoleDescription};
+use rollcall_base::config::MaskedString;
+use rollcall_base::http::reply::{self, ApiError};
+use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::auth::{AccessKey, ImportState, NacosPermission, RolePermissions};
+
+use super::{input, patterns};
+use crate::api::{ApiCall, openness};
+use crate::node::AdminNode;
+use crate::operations::access::{self, AccessChange, AccessError, ChangeOptions};
+
+/// A change of a user or a role. Each takes `dryRun` and `anyway` too.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum UserRequest {
+    /// `name`, any number of `role`, and `password` in the body.
+    AddUser,
+    /// `name`.
+    RemoveUser,
+    /// `name`, and `password` in the body.
+    ResetPassword,
+    /// `name`, any number of `permission`, and the permissions that a key takes.
+    AddRole,
+    /// `name`.
+    RemoveRole,
+    /// `user` and `role`.
+    Bind,
+    /// `user` and `role`.
+    Unbind,
+}
+
+/// `/api/access/roles`.
+pub(crate) async fn list_roles(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+    let meta = node.meta();
+    let roles = meta.roles().iter().map(|(name, role)| {
+        let RolePermissions { patterns, may, nacos } = &role.permissions;
+        let members = role.members.iter().filter(|it| meta.value(&AccessKey::id(it)).is_some());
+        RoleDescription {
+            role: name.to_owned(),
+            permissions: nacos.iter().map(|it| format!("{}:{}", it.action, it.resource)).collect(),
+            patterns: patterns.clone(),
+            may: *may,
+            members: members.map(ToString::to_string).collect(),
+            imported: role.imported.is_some(),
+            changed_since_import: role.imported == Some(ImportState::Changed),
+        }
+    });
+    reply::json(&Vec::from_iter(roles))
+}
+
+pub(crate) async fn change(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    request: UserRequest,
+) -> Result<HttpResponse, ApiError> {
+    let options = ChangeOptions {
+        is_dry_run: call.params.boolean("dryRun")?.unwrap_or_default(),
+        anyway: call.params.boolean("anyway")?.unwrap_or_default(),
+    };
+    let mut warnings = Vec::new();
+    let change = read_change(node, call, request, &mut warnings)?;
+    match access::change(node, &call.access, &change, options).await {
+        Ok(outcome) if options.is_dry_run => {
+            let data = KeyPreview { cut_offs: outcome.cut_offs };
+            Ok(reply::json(&KeyPreviewResponse { success: true, data, warnings }))
+        }
+        Ok(outcome) => {
+            let warnings = [warnings, outcome.warnings, outcome.cut_offs].concat();
+            Ok(openness::confirm(None, warnings, outcome.affected))
+        }
+        // A script can repeat these.
+        Err(error @ (AccessError::AlreadyBound { .. } | AccessError::NotBound { .. })) => {
+            let (warnings, data) = (vec![error.to_string()], KeyPreview { cut_offs: Vec::new() });
+            Ok(match options.is_dry_run {
+                true => reply::json(&KeyPreviewResponse { success: true, data, warnings }),
+                false => openness::confirm(None, warnings, 0),
+            })
+        }
+        Err(error @ (AccessError::Failed(_) | AccessError::Invalid(_))) => Err(error.into()),
+        Err(error @ (AccessError::LastAdministrator | AccessError::LastKey)) => {
+            Ok(reply::refused(&format!("{error}; to do it regardless, pass --anyway")))
+        }
+        Err(error) => Ok(reply::refused(&error.to_string())),
+    }
+}
+
+fn read_change(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    request: UserRequest,
+    warnings: &mut Vec<String>,
+) -> Result<AccessChange, ApiError> {
+    let text = |parameter| call.params.required(parameter).map(str::to_owned);
+    let password = || {
+        let password = input::secret(call, "password")?.ok_or(ApiError::missing("password"));
+        password.map(MaskedString::new)
+    };
+    Ok(match request {
+        UserRequest::AddUser => {
+            let roles = all(call, "role").map(str::to_owned).collect();
+            AccessChange::AddUser { name: text("name")?, password: password()?, roles }
+        }
+        UserRequest::RemoveUser => AccessChange::RemoveUser { name: text("name")? },
+        UserRequest::ResetPassword => {
+            AccessChange::SetPassword { name: text("name")?, password: password()? }
+        }
+        UserRequest::AddRole => {
+            let name = text("name")?;
+            let stored = node.meta().roles().find(&name).cloned().unwrap_or_default();
+            let stored = |permission| stored.permissions.patterns.of(permission);
+            let permissions = RolePermissions {
+                patterns: patterns::from_request(call, &stored, warnings),
+                may: input::admin_role(call)?,
+                nacos: nacos_permissions(call)?,
+            };
+            AccessChange::SetRole { name, permissions }
+        }
+        UserRequest::RemoveRole => AccessChange::RemoveRole { name: text("name")? },
+        UserRequest::Bind => {
+            AccessChange::Bind { user: text("user")?, role: text("role")?, creates_role: false }
+        }
+        UserRequest::Unbind => AccessChange::Unbind { user: text("user")?, role: text("role")? },
+    })
+}
+
+/// Reads each `permission=ACTION:RESOURCE`.
+fn nacos_permissions(call: &ApiCall) -> Result<Vec<NacosPermission>, ApiError> {
+    let mut permissions = Vec::new();
+    for text in all(call, "permission") {
+        let (action, resource) = text.split_once(':').unwrap_or((text, ""));
+        let permission = NacosPermission::new(resource, action, true).map_err(|why| {
+            input::invalid("permission", format!("{text:?} is not like rw:shop:*:*: {why}"))
+        })?;
+        if !permissions.contains(&permission) {
+            permissions.push(permission);
+        }
+    }
+    Ok(permissions)
+}
+
+/// The values of a parameter that may be repeated.
+fn all<'a>(call: &'a ApiCall, parameter: &'a str) -> impl Iterator<Item = &'a str> {
+    call.params.pairs().filter(move |(name, _)| *name == parameter).map(|(_, value)| value.trim())
+}

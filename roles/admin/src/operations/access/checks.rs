@@ -1,0 +1,111 @@
+//! The reasons to refuse a change of keys or roles that are the same for every kind of change.
+
+use rollcall_base::config::redaction::redact;
+use rollcall_base::http::access::AccessPolicy;
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::limits;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AccessRole, AdminRole, EffectiveKey};
+use rollcall_meta_core::{MetaCommand, MetaState};
+
+use super::effects::{self, edited_key};
+use super::error::AccessError;
+use super::plan;
+use crate::node::AdminNode;
+use crate::queries::gather;
+
+pub(super) const NO_ROOT_SECRET: &str = "access keys are derived from the cluster secret, and this cluster has none; set [cluster] secret_file";
+
+/// Why this key cannot be stored. The node's settings must be current.
+pub(crate) async fn obstacle(
+    node: &dyn AdminNode,
+    access: &AccessPolicy,
+    name: &str,
+    key: &AccessKey,
+    anyway: bool,
+) -> Result<Option<String>, ApiError> {
+    let refuse = |why: &str| Ok(Some(why.to_owned()));
+    if access.root_secret.is_none() {
+        return refuse(NO_ROOT_SECRET);
+    }
+    if !key.is_plain() && name == ANONYMOUS {
+        return refuse(
+            "the key anonymous stands for clients without credentials, so it has no password and cannot be rotated",
+        );
+    }
+    if AccessKey::find(&node.meta(), name).is_some() {
+        return Ok(None);
+    }
+    if redact(name) != name {
+        return refuse("a key name is public, and must not contain a secret");
+    }
+    let is_first = !AccessKey::any_exists(&node.meta());
+    if is_first && name != ANONYMOUS && !access.requires_keys && !anyway {
+        // Scripts rely on the exit code, so the clients of other nodes cause only a warning.
+        let clients = gather::counts(node).await?.connections;
+        if clients > 0 {
+            let put = plan::put_key(&node.meta(), name, key);
+            let lines = effects::foresee(node, access, &[put]).await;
+            let named = lines.iter().fold(String::new(), |all, line| format!("{all}; {line}"));
+            return refuse(&format!(
+                "adding the first key locks out clients without a key, and {clients} clients are connected; first add a key named \
+                 {ANONYMOUS} with their permissions, or pass --anyway{named}"
+            ));
+        }
+    }
+    let limit = limits::ACCESS_KEYS_MAX;
+    let is_full = node.meta().values_in(AccessKey::id("").group()).count() >= limit;
+    Ok(is_full.then(|| format!("the limit of {limit} access keys is reached")))
+}
+
+/// Checks the commands of one step.
+pub(super) fn check(
+    node: &dyn AdminNode,
+    access: &AccessPolicy,
+    commands: &[MetaCommand],
+    anyway: bool,
+) -> Result<(), AccessError> {
+    let stores_role = |it: &MetaCommand| matches!(it, MetaCommand::Put { data_info_id, .. } if AccessRole::is_role_id(data_info_id));
+    if let Some(cluster) = commands.iter().any(stores_role).then(|| node.cluster()).flatten() {
+        cluster.check_roles_supported()?;
+    }
+    if anyway {
+        Ok(())
+    } else if removes_last_administrator(&node.meta(), commands) {
+        Err(AccessError::LastAdministrator)
+    } else if !access.requires_keys && removes_last_key(&node.meta(), commands) {
+        Err(AccessError::LastKey)
+    } else {
+        Ok(())
+    }
+}
+
+/// Whether some key can administer the cluster before the commands, and none after them.
+pub(crate) fn removes_last_administrator(meta: &MetaState, commands: &[MetaCommand]) -> bool {
+    let administers = |name: &str, key: &AccessKey| {
+        key.power() == AdminRole::Administer && name != ANONYMOUS && !key.lacks_hash()
+    };
+    let edits = EffectiveKey::edits(meta, commands);
+    let had_one = edits
+        .keys()
+        .any(|it| EffectiveKey::find(meta, it).is_some_and(|key| administers(it, &key)));
+    let keeps_one = || {
+        edits.iter().any(|(name, value)| {
+            edited_key(name, value.as_deref()).is_some_and(|key| administers(name, &key))
+        })
+    };
+    let has_another = || {
+        let all = EffectiveKey::all(meta);
+        all.iter().any(|(name, key)| !edits.contains_key(name) && administers(name, key))
+    };
+    had_one && !keeps_one() && !has_another()
+}
+
+fn removes_last_key(meta: &MetaState, commands: &[MetaCommand]) -> bool {
+    let is_removed = |id| {
+        commands
+            .iter()
+            .any(|it| matches!(it, MetaCommand::Remove { data_info_id, .. } if data_info_id == id))
+    };
+    let ids = meta.values_in(AccessKey::id("").group()).map(|(id, _)| id);
+    AccessKey::any_exists(meta) && ids.filter(|id| AccessKey::is_key_id(id)).all(is_removed)
+}
