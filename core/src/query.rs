@@ -24,6 +24,7 @@ use rollcall_protocol::model::publisher::Publisher;
 use rollcall_protocol::model::version::DatumVersion;
 use serde::{Deserialize, Serialize};
 
+use crate::gateway::config_store::{ListenSelection, ListenSlice, ListenerId};
 use crate::gateway::cut_offs::{ClientAccess, KeyPlan};
 
 pub(crate) use page_builder::{PageBuilder, RowSize};
@@ -142,6 +143,8 @@ pub enum Query {
     ConnectionAccess(Arc<KeyPlan>, PageCursor),
     /// The same for each long poll of config entries.
     PollAccess(Arc<KeyPlan>, PageCursor),
+    /// The listens of an entry or of an address, after a listener. Returns [`QueryResult::Listens`].
+    Listens(Arc<ListenSelection>, Option<ListenerId>),
 }
 
 /// A one-time operator command for the cores of this node. It is not stored.
@@ -313,6 +316,8 @@ pub enum QueryResult {
     Totals(Option<totals::RegistryTotals>),
     /// For [`Query::ConnectionAccess`] and [`Query::PollAccess`].
     Access(ResultPage<ClientAccess>),
+    /// For [`Query::Listens`].
+    Listens(ListenSlice),
 }
 
 /// Publishers in the list of one service. The records are shared, so the core copies no data.

@@ -1,6 +1,7 @@
 //! The decisions about clients of config entries: which requests are valid, what a search
 //! finds, and who is notified of a change.
 
+mod ids;
 mod import;
 mod listen;
 mod listeners;
@@ -19,9 +20,12 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use crate::limits;
 
+pub use ids::{IdSelection, entry_id, older_entry_id};
 pub use import::{ImportPlan, ImportPolicy};
 pub use listen::{ListenKey, ListenRequest};
-pub use listeners::{ConfigListeners, ListenerId, Notification};
+pub use listeners::{
+    ConfigListeners, ListenSelection, ListenSlice, ListenStatus, ListenerId, Notification,
+};
 pub use search::{ConfigFilter, ConfigSearch};
 
 /// The formats that Nacos knows. It stores any other as the first.
@@ -74,7 +78,7 @@ impl ChosenVersion {
     }
 }
 
-/// The refusal of a feature of Nacos, such as "clone".
+/// The refusal of a feature of Nacos, such as "the parameter grayName".
 pub fn unsupported(feature: &str) -> Refusal {
     let message = format!("Rollcall does not support {feature} for config entries");
     Refusal::new(RefusalKind::Malformed, message)

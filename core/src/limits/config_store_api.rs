@@ -27,6 +27,8 @@ pub const CONFIG_LISTENS_PER_CORE_MAX: usize = 500_000;
 /// Maximum number of different entries that the clients of one core listen to, including entries
 /// that do not exist.
 pub const CONFIG_LISTENED_KEYS_PER_CORE_MAX: usize = CONFIG_ENTRIES_MAX;
+/// Maximum number of addresses or entries in a list of listeners. A longer one is refused.
+pub const CONFIG_LISTED_LISTENS_MAX: usize = 20_000;
 /// An unacknowledged notification is sent again after this time, which doubles with each attempt.
 pub const CONFIG_NOTIFY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest time between such attempts. The Go SDK never acknowledges a notification for a

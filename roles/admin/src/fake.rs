@@ -309,6 +309,7 @@ impl FakeNode {
                 QueryResult::Access(ResultPage::last(Vec::new()))
             }
             Query::LackingSlots => QueryResult::LackingSlots(Some(Default::default())),
+            Query::Listens(..) => QueryResult::Listens(Default::default()),
             Query::Listeners(_, skipped) => QueryResult::Listeners(core.listeners_from(skipped)),
             Query::Listed { data_info_id, .. } => listed(core, &data_info_id),
             Query::Publishers { selection: services, after }

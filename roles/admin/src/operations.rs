@@ -4,6 +4,7 @@ pub mod access;
 pub mod audit;
 pub mod catalog;
 pub mod config_checks;
+pub mod config_listens;
 pub mod dns_names;
 pub mod history;
 pub mod overrides;

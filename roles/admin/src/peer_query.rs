@@ -10,6 +10,7 @@ mod scan;
 use std::net::{IpAddr, SocketAddr};
 
 use rollcall_cluster::history::HistoryFilter;
+use rollcall_core::gateway::config_store::ListenSelection;
 use rollcall_core::query::AdminCommand;
 use rollcall_io::links::{LinkRequestError, SendError};
 use rollcall_meta_core::auth::KeyEdits;
@@ -53,7 +54,12 @@ impl AdminPeerQuery {
     /// Whether a node with this link protocol lacks the query.
     pub fn is_unknown_to(&self, protocol: u8) -> bool {
         const CUT_OFFS_PROTOCOL: u8 = 10;
-        matches!(self, Self::Console(Survey::CutOffs(_))) && protocol < CUT_OFFS_PROTOCOL
+        const LISTENS_PROTOCOL: u8 = 13;
+        match self {
+            Self::Console(Survey::CutOffs(_)) => protocol < CUT_OFFS_PROTOCOL,
+            Self::Console(Survey::Listens(_)) => protocol < LISTENS_PROTOCOL,
+            _ => false,
+        }
     }
 }
 
@@ -175,6 +181,8 @@ pub enum Survey {
     ListenersAfter(ConfigKey, Option<(ListenerState, SocketAddr)>),
     /// The clients that this change of the keys would cut off. Since link protocol 10.
     CutOffs(KeyEdits),
+    /// The listens of a config entry or of an address. Since link protocol 13.
+    Listens(ListenSelection),
 }
 
 /// Selects a page of connections. An empty field matches everything.

@@ -61,7 +61,9 @@ use service_lists::ServiceScans;
 pub(crate) use admission::HttpWork;
 pub use admission::{HeldCall, HeldRequest, SharedAdmission};
 pub(crate) use calls::Call;
-pub(crate) use config_store::{ImportFailure, ImportOutcome, ImportUpload};
+pub(crate) use config_store::{
+    CloneItem, CloneRequest, ImportFailure, ImportOutcome, ImportUpload,
+};
 pub(crate) use grpc_client::{GrpcCall, GrpcClient, GrpcStream, ResponseKind};
 pub(crate) use http_error::HttpError;
 pub(crate) use outlets::{Endpoints, ListSink, Outlet, Outlets};

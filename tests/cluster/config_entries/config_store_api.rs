@@ -4,6 +4,7 @@ mod archives;
 mod gray;
 mod history;
 mod listeners;
+mod maintenance;
 mod stock;
 
 use rollcall_core::limits;
@@ -221,7 +222,6 @@ fn assert_unsupported_features_are_refused(api: &mut Api) {
         ("POST", V1, "grayName=beta", "grayName"),
         ("DELETE", V2, "grayName=beta", "grayName"),
         ("POST", V1, "tag=a/b", "invalid tag"),
-        ("POST", V1, "clone=true", "clone"),
         ("POST", V1, "hunter4%", "percent escape"),
     ] {
         let reply = api.send(method, path, "a", "", &format!("content=hunter3&{more}"));

@@ -69,6 +69,11 @@ impl Form {
         self.0.first(name)
     }
 
+    /// All values of a parameter that may be repeated.
+    pub fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.pairs().filter(move |(key, _)| *key == name).map(|(_, value)| value)
+    }
+
     /// The value of an integer parameter, if there is one.
     pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, ParameterError> {
         let value = self.value(name);

@@ -13,6 +13,8 @@
 //!                     ▲────────────── timeout or change ─────────┘
 //! ```
 
+mod status;
+
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -27,14 +29,17 @@ use rollcall_protocol::model::listeners::{
 use rollcall_protocol::model::names::{ConnectId, Name};
 use rollcall_protocol::nacos::config_store::ConfigName;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use serde::{Deserialize, Serialize};
 
 use super::listen::{ListenKey, ListenRequest, Spelling, md5_for, normalized, too_many_for_client};
 use crate::gateway::cut_offs::{AccessLoss, ClientAccess};
 use crate::gateway::{ConfigGrant, Guard, Principal};
 use crate::limits;
 
+pub use status::{ListenSelection, ListenSlice, ListenStatus};
+
 /// A client that listens.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ListenerId {
     /// A gRPC connection.
     Stream(ConnectId),
@@ -110,6 +115,17 @@ impl Listener {
             due: BTreeSet::new(),
             sent: BTreeMap::new(),
         }
+    }
+
+    /// Returns `None` if it does not listen to the entry.
+    fn state(&self, key: &ListenKey) -> Option<ListenerState> {
+        let listen = self.listens.get(key)?;
+        let sent = listen.sent.and_then(|number| self.sent.get(&number));
+        Some(match sent.is_some_and(|it| !it.is_acknowledged) || self.due.contains(key) {
+            _ if !listen.is_allowed => ListenerState::Denied,
+            true => ListenerState::Pending,
+            false => ListenerState::Notified,
+        })
     }
 
     /// Forgets the notifications of one listen. Returns the one in flight, with its number.
@@ -225,18 +241,12 @@ impl ConfigListeners {
         let rows = slice.filter_map(|&(id, spelling)| {
             let key = ListenKey { key: key.clone(), spelling };
             let listener = self.listeners.get(&id)?;
-            let (listen, peer) = (listener.listens.get(&key)?, listener.peer);
-            let sent = listen.sent.and_then(|number| listener.sent.get(&number));
-            let is_in_flight = sent.is_some_and(|it| !it.is_acknowledged);
+            let peer = listener.peer;
             let version = listener.client.choose(&topic.versions);
             let mut row = ListenerRow {
                 address: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
                 is_long_poll: matches!(id, ListenerId::Poll(_)),
-                state: match is_in_flight || listener.due.contains(&key) {
-                    _ if !listen.is_allowed => ListenerState::Denied,
-                    true => ListenerState::Pending,
-                    false => ListenerState::Notified,
-                },
+                state: listener.state(&key)?,
                 app: Name::new(),
                 client: Name::new(),
                 node: Name::new(),

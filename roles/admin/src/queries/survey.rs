@@ -9,6 +9,7 @@ pub(crate) mod connections;
 pub(crate) mod cut_offs;
 pub(crate) mod health;
 pub(crate) mod listeners;
+pub(crate) mod listens;
 pub(crate) mod listing;
 pub(crate) mod load;
 pub(crate) mod pressure;
@@ -57,6 +58,9 @@ pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<
         }
         Survey::ListenersAfter(key, after) => {
             serde_json::to_vec(&listeners::local_page(node, key, *after).await.ok()?)
+        }
+        Survey::Listens(selection) => {
+            serde_json::to_vec(&listens::local_listens(node, selection).await.ok()?)
         }
         Survey::CutOffs(edits) => {
             serde_json::to_vec(&cut_offs::local_cut_offs(node, edits).await.ok()?)

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use rollcall_cluster::history::HistoryFilter;
 use rollcall_core::gateway::Caller;
-use rollcall_core::gateway::config_store::ConfigOutcome;
+use rollcall_core::gateway::config_store::{ConfigOutcome, ListenSelection, ListenStatus};
 use rollcall_core::gateway::probes::ClusterPorts;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_meta_core::config_store::{
-    ConfigCommand, ConfigEntry, ConfigVersion, KeptAttributes, VersionPage, VersionQuery,
+    ConfigCommand, ConfigEntry, ConfigKey, ConfigVersion, KeptAttributes, VersionPage, VersionQuery,
 };
 use rollcall_meta_core::overrides::{EffectiveInstance, OverrideChange};
 use rollcall_protocol::dns::{NameMatch, NameSearch};
@@ -85,6 +85,10 @@ control_queries! {
     WriteConfig(write: Box<ClientConfigWrite>) -> Result<ConfigOutcome, Refusal>;
     /// Creates those of some config entries that do not exist, with one result for each.
     CreateConfigs(caller: Box<Caller>, entries: Vec<Arc<ConfigEntry>>) -> Vec<Result<ConfigOutcome, Refusal>>;
+    /// Removes config entries for a caller that may write them.
+    RemoveConfigs(caller: Box<Caller>, keys: Vec<ConfigKey>) -> Result<(), Refusal>;
+    /// Lists the listens of a config entry or of an address, across the cluster.
+    ListConfigListens(selection: Box<ListenSelection>) -> Result<Vec<ListenStatus>, Refusal>;
     /// Lists one page of the versions of a config entry.
     ListConfigVersions(query: Box<VersionQuery>) -> Result<VersionPage, Refusal>;
     /// Reads the version with this id, unless it has expired.

@@ -11,8 +11,8 @@ use rollcall_core::gateway::config_store::ConfigOutcome;
 use rollcall_meta_core::MetaRefusal;
 use rollcall_meta_core::auth::AccessKey;
 use rollcall_meta_core::config_store::{
-    ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigRefusal, ConfigVersion,
-    ConfigWrite, VersionPage, VersionQuery,
+    ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
+    ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
 };
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
@@ -56,6 +56,28 @@ impl Control {
             self.on_client_change(caller, &command);
         }
         outcomes
+    }
+
+    /// Removes entries. The writes share their commits, so some may succeed although one fails.
+    pub(super) async fn remove_for_client(
+        &self,
+        caller: &Caller,
+        keys: Vec<ConfigKey>,
+    ) -> Result<(), Refusal> {
+        let queued = keys.into_iter().map(|key| {
+            let command = ConfigCommand::Remove { key };
+            let write = ConfigWrite::new(command.clone(), self.author(caller), self.wall_ms());
+            (command, self.write_config(write))
+        });
+        let mut outcome = Ok(());
+        for (command, pending) in Vec::from_iter(queued) {
+            let result = pending.await;
+            if has_changed(&result) {
+                self.on_client_change(caller, &command);
+            }
+            outcome = outcome.and(outcome_of(result).map(drop));
+        }
+        outcome
     }
 
     fn is_audited(&self, caller: &Caller) -> bool {

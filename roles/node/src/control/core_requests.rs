@@ -3,7 +3,9 @@
 
 use std::rc::Rc;
 
-use rollcall_admin::operations::{catalog, dns_names, history, overrides, settings};
+use rollcall_admin::operations::{
+    catalog, config_listens, dns_names, history, overrides, settings,
+};
 use rollcall_admin::{AdminNode, readiness};
 use rollcall_base::messages::{ControlRequest, ControlResponse, OverrideRequest};
 
@@ -31,6 +33,12 @@ impl Control {
             }
             ControlRequest::CreateConfigs(caller, entries, respond) => {
                 respond(self.create_for_client(&caller, entries).await)
+            }
+            ControlRequest::RemoveConfigs(caller, keys, respond) => {
+                respond(self.remove_for_client(&caller, keys).await)
+            }
+            ControlRequest::ListConfigListens(selection, respond) => {
+                respond(config_listens::list(&*self, &selection).await)
             }
             ControlRequest::ListConfigVersions(query, respond) => {
                 respond(self.versions_for_client(*query).await)

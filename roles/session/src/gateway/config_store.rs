@@ -3,6 +3,7 @@
 //! Reads use this node's replica, so they need no leader. The control executor carries out writes.
 
 mod archives;
+mod by_id;
 mod history;
 mod listeners;
 
@@ -12,8 +13,10 @@ use std::sync::Arc;
 
 use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::messages::ClientConfigWrite;
-use rollcall_base::messages::control::WriteConfig;
-use rollcall_core::gateway::config_store::{self, ChosenVersion, ConfigOutcome, ConfigSearch};
+use rollcall_base::messages::control::{ListConfigListens, WriteConfig};
+use rollcall_core::gateway::config_store::{
+    self, ChosenVersion, ConfigOutcome, ConfigSearch, ListenSelection, ListenStatus,
+};
 use rollcall_core::gateway::{Caller, ConfigGrant};
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
@@ -32,6 +35,7 @@ use super::{Gateway, off_core_if_large};
 use listeners::ListenerDriver;
 
 pub(crate) use archives::{ImportFailure, ImportOutcome, ImportUpload};
+pub(crate) use by_id::{CloneItem, CloneRequest};
 
 /// The config entries as one core serves them.
 pub(super) struct ServedConfigs {
@@ -196,6 +200,24 @@ impl Gateway {
         Ok(FoundConfigs { count, entries })
     }
 
+    /// The selected listens of the whole cluster, for the entries that the caller may read.
+    pub(crate) async fn config_listens(
+        &self,
+        caller: &Caller,
+        selection: ListenSelection,
+    ) -> Result<Vec<ListenStatus>, Refusal> {
+        let (grant, read) = (self.config_grant(caller), Permission::ReadConfig);
+        match &selection {
+            ListenSelection::Entry(key) => self.guard.borrow().check_config(&grant, read, key)?,
+            ListenSelection::Address(_) => self.guard.borrow().check_config_listing(&grant)?,
+        }
+        let request = ListConfigListens(Box::new(selection));
+        let mut rows = self.control.read(caller.peer.ip(), request).await??;
+        let guard = self.guard.borrow();
+        rows.retain(|row| guard.covers_config(&grant, read, &row.key));
+        Ok(rows)
+    }
+
     /// Creates or replaces an entry. Returns when that is durable, and visible on this node.
     /// `checks_names` applies only to a new entry, so that every stored one can be changed.
     pub(crate) async fn publish_config(
@@ -213,12 +235,8 @@ impl Gateway {
         ) {
             self.guard.borrow().check_config(&grant, Permission::ReadConfig, &key)?;
         }
-        if checks_names
-            && let Err(error) = key.check_strict()
-            && self.configs.current().get(&key).is_none()
-        {
-            let message = format!("{error}, unless [nacos] check_names is false");
-            return Err(Refusal::new(RefusalKind::Malformed, message));
+        if checks_names {
+            self.check_new_name(&key)?;
         }
         let (bytes, kept) = (publish.content.len(), config_store::kept_by(&publish));
         let _reserved = ReservedBytes::new(&self.configs.write_bytes, bytes)?;
@@ -228,6 +246,17 @@ impl Gateway {
             off_core_if_large(bytes, move || config_store::put_command(key, publish, now_ms))
                 .await??;
         self.write_config(caller, command, kept, memory).await
+    }
+
+    /// Applies the narrower rules of Nacos to the name of an entry that does not exist.
+    fn check_new_name(&self, key: &ConfigKey) -> Result<(), Refusal> {
+        if let Err(error) = key.check_strict()
+            && self.configs.current().get(key).is_none()
+        {
+            let message = format!("{error}, unless [nacos] check_names is false");
+            return Err(Refusal::new(RefusalKind::Malformed, message));
+        }
+        Ok(())
     }
 
     /// Sets the description and the search labels of an entry; `None` keeps one. Returns `None` if the entry is missing.

@@ -3,10 +3,12 @@
 
 mod archives;
 mod beta;
+mod by_id;
 mod entries;
 mod grpc;
 mod history;
 mod json_body;
+mod listeners;
 mod lists;
 mod long_poll;
 mod parameters;
@@ -66,16 +68,19 @@ pub(super) enum ConfigOperation {
     Previous,
     Export(ExportFormat),
     Import,
+    CloneByIds,
+    RemoveByIds,
     Listen,
+    /// Lists the addresses that listen to an entry.
+    Listeners,
+    /// Lists the entries that an address listens to.
+    Listened,
     Health,
     /// Needs this feature, which Rollcall lacks.
     Unsupported(&'static str),
 }
 
 const EXPORT: Op = Op::Export(ExportFormat::V2);
-const LISTENERS: Op = Op::Unsupported("listing the listeners");
-const CLONE: Op = Op::Unsupported("clone");
-const BY_IDS: Op = Op::Unsupported("removal by id");
 
 #[rustfmt::skip]
 pub(super) static ROUTES: &[Route<ConfigOperation>] = &[
@@ -84,8 +89,8 @@ pub(super) static ROUTES: &[Route<ConfigOperation>] = &[
     Route::new("DELETE", "/nacos/v1/cs/configs", Op::Remove),
     Route::new("GET", "/nacos/v1/cs/configs/catalog", Op::Catalog),
     Route::new("POST", "/nacos/v1/cs/configs/listener", Op::Listen),
-    Route::new("GET", "/nacos/v1/cs/configs/listener", LISTENERS),
-    Route::new("GET", "/nacos/v1/cs/listener", LISTENERS),
+    Route::new("GET", "/nacos/v1/cs/configs/listener", Op::Listeners),
+    Route::new("GET", "/nacos/v1/cs/listener", Op::Listened),
     Route::new("GET", "/nacos/v1/cs/health", Op::Health),
     Route::new("GET", "/nacos/v1/cs/history", Op::Version),
     Route::new("GET", "/nacos/v1/cs/history/previous", Op::Previous),
@@ -106,14 +111,14 @@ pub(super) static ROUTES: &[Route<ConfigOperation>] = &[
     Route::new("POST", "/nacos/v3/admin/cs/config/metadata", Op::Annotate),
     Route::new("PUT", "/nacos/v3/admin/cs/config/metadata", Op::Annotate),
     Route::new("GET", "/nacos/v3/admin/cs/config/list", Op::Search),
-    Route::new("DELETE", "/nacos/v3/admin/cs/config/batch", BY_IDS),
+    Route::new("DELETE", "/nacos/v3/admin/cs/config/batch", Op::RemoveByIds),
     Route::new("GET", "/nacos/v3/admin/cs/config/beta", Op::Beta),
     Route::new("DELETE", "/nacos/v3/admin/cs/config/beta", Op::StopBeta),
-    Route::new("GET", "/nacos/v3/admin/cs/config/listener", LISTENERS),
-    Route::new("GET", "/nacos/v3/admin/cs/listener", LISTENERS),
+    Route::new("GET", "/nacos/v3/admin/cs/config/listener", Op::Listeners),
+    Route::new("GET", "/nacos/v3/admin/cs/listener", Op::Listened),
     Route::new("GET", "/nacos/v3/admin/cs/config/export", EXPORT),
     Route::new("POST", "/nacos/v3/admin/cs/config/import", Op::Import),
-    Route::new("POST", "/nacos/v3/admin/cs/config/clone", CLONE),
+    Route::new("POST", "/nacos/v3/admin/cs/config/clone", Op::CloneByIds),
     Route::new("GET", "/nacos/v3/admin/cs/history", Op::Version),
     Route::new("GET", "/nacos/v3/admin/cs/history/list", Op::Versions),
     Route::new("GET", "/nacos/v3/admin/cs/history/previous", Op::Previous),
@@ -125,11 +130,12 @@ pub(super) static ROUTES: &[Route<ConfigOperation>] = &[
     Route::new("GET", "/nacos/v3/console/cs/config/searchDetail", Op::Search),
     Route::new("GET", "/nacos/v3/console/cs/config/export2", EXPORT),
     Route::new("POST", "/nacos/v3/console/cs/config/import", Op::Import),
-    Route::new("POST", "/nacos/v3/console/cs/config/clone", CLONE),
-    Route::new("DELETE", "/nacos/v3/console/cs/config/batchDelete", BY_IDS),
+    Route::new("POST", "/nacos/v3/console/cs/config/clone", Op::CloneByIds),
+    Route::new("DELETE", "/nacos/v3/console/cs/config/batchDelete", Op::RemoveByIds),
     Route::new("GET", "/nacos/v3/console/cs/config/beta", Op::Beta),
     Route::new("DELETE", "/nacos/v3/console/cs/config/beta", Op::StopBeta),
-    Route::new("GET", "/nacos/v3/console/cs/config/listener", LISTENERS),
+    Route::new("GET", "/nacos/v3/console/cs/config/listener", Op::Listeners),
+    Route::new("GET", "/nacos/v3/console/cs/config/listener/ip", Op::Listened),
     Route::new("GET", "/nacos/v3/console/cs/history", Op::Version),
     Route::new("GET", "/nacos/v3/console/cs/history/list", Op::Versions),
     Route::new("GET", "/nacos/v3/console/cs/history/previous", Op::Previous),
@@ -146,9 +152,9 @@ const V1_VARIANTS: [(Op, &str, &str, Op); 11] = [
     (Op::Get, "export", "true", Op::Export(ExportFormat::V1)),
     (Op::Get, "exportV2", "true", EXPORT),
     (Op::Publish, "import", "true", Op::Import),
-    (Op::Publish, "clone", "true", CLONE),
+    (Op::Publish, "clone", "true", Op::CloneByIds),
     (Op::Remove, "beta", "true", Op::StopBeta),
-    (Op::Remove, "delType", "ids", BY_IDS),
+    (Op::Remove, "delType", "ids", Op::RemoveByIds),
 ];
 
 /// The limit for the body of a request, if it is higher than that of the port.
@@ -216,6 +222,10 @@ impl ConfigStoreHandler {
             }
             Op::Export(format) => Box::pin(self.export_configs(format, request)).await,
             Op::Import => Box::pin(self.import_configs(request)).await,
+            Op::CloneByIds => Box::pin(self.clone_by_ids(request)).await,
+            Op::RemoveByIds => Box::pin(self.remove_by_ids(request)).await,
+            Op::Listeners => Box::pin(self.list_listeners(request)).await,
+            Op::Listened => Box::pin(self.list_listened(request)).await,
             Op::Publish | Op::Remove | Op::Annotate => self.write_config(operation, request).await,
             Op::Beta => self.describe_beta(request).await,
             Op::StopBeta => self.stop_beta(request).await,

@@ -30,6 +30,10 @@ impl CoreIo {
                 gateway.listener_table().poll_access(&change.after, after.position().0);
             return QueryResult::Access(ResultPage { rows, next: next.map(PageCursor::at) });
         }
+        if let Query::Listens(selection, after) = query {
+            let table = self.frontends.apis.gateway.listener_table();
+            return QueryResult::Listens(table.statuses(selection, *after));
+        }
         let (frontends, handler) = (&mut self.frontends, &mut self.handler);
         if let Query::Listeners(key, skipped) = query {
             return QueryResult::Listeners(frontends.apis.gateway.config_listeners(key, *skipped));

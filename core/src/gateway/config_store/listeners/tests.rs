@@ -455,3 +455,29 @@ fn a_client_that_declares_its_address_after_it_listens_is_notified_of_its_beta()
         assert_eq!(world.deliver().len(), notified);
     }
 }
+
+#[test]
+fn the_statuses_of_many_listeners_come_in_slices_and_show_who_has_the_content() {
+    let mut world = World::default();
+    let (key, count) = (world.write("a", "1"), limits::QUERY_SCAN_ENTRIES_MAX);
+    let md5 = world.md5(&name("a", ""));
+    let listened = ["a", "b"].map(|it| ListenedConfig { name: name(it, ""), md5: md5.clone() });
+    for number in 0..count as u64 {
+        world.listen(ListenerId::Poll(number), &listened).expect("there is room");
+    }
+    let all = |world: &World, selection: &ListenSelection| {
+        let first = world.table.statuses(selection, None);
+        assert!(first.last.is_some() || first.rows.is_empty());
+        let next = |it: &ListenSlice| it.last.map(|_| world.table.statuses(selection, it.last));
+        Vec::from_iter(std::iter::successors(Some(first), next).flat_map(|it| it.rows))
+    };
+    let entry = ListenSelection::Entry(key);
+
+    let rows = all(&world, &entry);
+
+    assert!(rows.len() == count && rows.iter().all(|it| *it.md5 == *md5));
+    assert_eq!(all(&world, &ListenSelection::Address(rows[0].address.clone())).len(), 2 * count);
+    assert_eq!(all(&world, &ListenSelection::Address("elsewhere".into())), []);
+    world.change("a", "2");
+    assert!(all(&world, &entry).iter().all(|it| it.md5.is_empty()));
+}

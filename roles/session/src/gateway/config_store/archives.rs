@@ -45,6 +45,13 @@ pub(crate) struct ImportOutcome {
     pub(crate) memory: TransferReservation,
 }
 
+impl ImportOutcome {
+    /// Whether the import had no entry.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.written == 0 && self.failed.is_none() && self.skipped.is_empty()
+    }
+}
+
 /// Why an import has failed.
 pub(crate) enum ImportFailure {
     Unusable(ArchiveError),
@@ -91,10 +98,25 @@ impl Gateway {
             entries.iter().try_for_each(|it| guard.check_config(&grant, permission, it.key()))?;
             invalid.extend(warnings);
             let plan = ImportPlan::new(&store, entries, policy, now_ms);
-            let report_bytes = report_memory_bytes(&plan.skipped, &invalid);
-            Ok::<_, ImportFailure>((plan, invalid, report_bytes, memory))
+            Ok::<_, ImportFailure>((plan, invalid, memory))
         });
-        let (mut plan, unrecognized, report_bytes, _unpacked) = planned.await??;
+        let (plan, unrecognized, _unpacked) = planned.await??;
+        Ok(self.store_import(caller, plan, policy, unrecognized).await?)
+    }
+
+    /// Carries out a plan whose entries the caller may write.
+    pub(super) async fn store_import(
+        &self,
+        caller: &Caller,
+        plan: ImportPlan,
+        policy: ImportPolicy,
+        unrecognized: Vec<String>,
+    ) -> Result<ImportOutcome, Refusal> {
+        let measured = off_core(move || {
+            let report_bytes = report_memory_bytes(&plan.skipped, &unrecognized);
+            (plan, unrecognized, report_bytes)
+        });
+        let (mut plan, unrecognized, report_bytes) = measured.await?;
         // A refusal after the writes would hide that they have happened.
         let memory = self.reserve(TransferKind::Response, report_bytes).await?;
         let mut written = 0;

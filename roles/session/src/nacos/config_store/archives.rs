@@ -10,7 +10,9 @@ use rollcall_base::config_store::archive::ExportFormat;
 use rollcall_base::http::reply;
 use rollcall_base::http::time::utc;
 use rollcall_core::gateway::Protocol;
-use rollcall_core::gateway::config_store::{ConfigFilter, ConfigSearch, ImportPolicy};
+use rollcall_core::gateway::config_store::{
+    ConfigFilter, ConfigSearch, ImportPolicy, entry_id, older_entry_id,
+};
 use rollcall_io::clock::Clock;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::ConfigKey;
@@ -21,15 +23,15 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use super::ConfigStoreHandler;
 use super::lists::ALL;
 use super::parameters::{group_parameter, header, namespace, text};
-use super::responses::{id_of, uncached};
-use crate::gateway::{ImportFailure, ImportUpload, off_core};
+use super::responses::uncached;
+use crate::gateway::{ImportFailure, ImportOutcome, ImportUpload, off_core};
 use crate::nacos::http::{RoutedRequest, malformed};
 use crate::nacos::versions::ApiVersion;
 
 /// Nacos's codes for a file with invalid metadata, one that cannot be parsed, and one without entries.
 const INVALID_METADATA: u32 = 100_002;
 const UNPARSABLE: u32 = 100_004;
-const EMPTY: u32 = 100_005;
+pub(super) const EMPTY: u32 = 100_005;
 
 impl ConfigStoreHandler {
     pub(super) async fn export_configs(
@@ -37,9 +39,7 @@ impl ConfigStoreHandler {
         format: ExportFormat,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        let ids = text(request, "ids").split(',').filter(|it| !it.trim().is_empty());
-        let ids: BTreeSet<u64> =
-            ids.map(|it| number("ids", it)).collect::<Result<_, _>>().map_err(malformed)?;
+        let ids = ids(request)?;
         // As in Nacos, ids replace all other filters.
         let filter = match ids.is_empty() {
             true => ConfigFilter {
@@ -52,7 +52,9 @@ impl ConfigStoreHandler {
             false => ConfigFilter { namespace: "*", ..ConfigFilter::default() },
         };
         let search = ConfigSearch::new(ConfigFilter { is_blur: true, ..filter })?;
-        let is_selected = |key: &ConfigKey| ids.is_empty() || ids.contains(&id_of(key));
+        let is_selected = |key: &ConfigKey| {
+            ids.is_empty() || ids.contains(&entry_id(key)) || ids.contains(&older_entry_id(key))
+        };
         let entries =
             self.gateway.search_configs(request.caller, &search, is_selected, ALL).await?.entries;
         let [first, last] =
@@ -77,51 +79,75 @@ impl ConfigStoreHandler {
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        let policy =
-            request.form.value("policy").map_or(Some(ImportPolicy::Abort), ImportPolicy::parse);
         let given = request.form.value("namespace").unwrap_or(namespace(request));
         let upload = ImportUpload {
             content_type: header(request, "content-type").unwrap_or_default().into(),
             body: request.http.body.clone(),
             namespace: checked(namespaces::resolve(&self.gateway.configs(), given))?.to_owned(),
-            policy: policy
-                .ok_or_else(|| malformed("parameter policy must be ABORT, SKIP or OVERWRITE"))?,
+            policy: policy(request)?,
         };
-        let failure = |code, refusal: Refusal| {
-            self.gateway.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
-            (code, redact_echo(&refusal.message))
+        let failure = |code, refusal: Refusal| self.failure(request, code, &refusal);
+        let (result, outcome) = match self.gateway.import_configs(request.caller, upload).await {
+            Err(ImportFailure::Refused(refusal)) if refusal.kind == RefusalKind::Malformed => {
+                (failure(UNPARSABLE, refusal), None)
+            }
+            Err(ImportFailure::Refused(refusal)) => return Err(refusal),
+            Err(ImportFailure::Unusable(error)) => {
+                let code = match error.is_invalid_item {
+                    true => INVALID_METADATA,
+                    false => UNPARSABLE,
+                };
+                let why = format!("cannot import the file: {}", error.why);
+                (failure(code, malformed(why)), None)
+            }
+            Ok(it) if it.is_empty() => {
+                let why = "the form field file has no zip file with an entry GROUP/DATA_ID";
+                (failure(EMPTY, malformed(why)), Some(it))
+            }
+            Ok(it) if request.call.version() == ApiVersion::V1 => {
+                ((200, "import success".to_owned()), Some(it))
+            }
+            Ok(it) => ((0, "success".to_owned()), Some(it)),
         };
-        let ((code, message), outcome) =
-            match self.gateway.import_configs(request.caller, upload).await {
-                Err(ImportFailure::Refused(refusal)) if refusal.kind == RefusalKind::Malformed => {
-                    (failure(UNPARSABLE, refusal), None)
-                }
-                Err(ImportFailure::Refused(refusal)) => return Err(refusal),
-                Err(ImportFailure::Unusable(error)) => {
-                    let code = match error.is_invalid_item {
-                        true => INVALID_METADATA,
-                        false => UNPARSABLE,
-                    };
-                    let why = format!("cannot import the file: {}", error.why);
-                    (failure(code, malformed(why)), None)
-                }
-                Ok(it) if it.written == 0 && it.failed.is_none() && it.skipped.is_empty() => {
-                    let why = "the form field file has no zip file with an entry GROUP/DATA_ID";
-                    (failure(EMPTY, malformed(why)), Some(it))
-                }
-                Ok(it) if request.call.version() == ApiVersion::V1 => {
-                    ((200, "import success".to_owned()), Some(it))
-                }
-                Ok(it) => ((0, "success".to_owned()), Some(it)),
-            };
+        Self::import_response(result, outcome).await
+    }
+
+    /// Counts a failure that Nacos reports with status 200, and returns its code and message.
+    pub(super) fn failure(
+        &self,
+        request: &RoutedRequest<'_>,
+        code: u32,
+        refusal: &Refusal,
+    ) -> (u32, String) {
+        self.gateway.refuse(Protocol::NacosHttp, request.caller.peer, refusal);
+        (code, redact_echo(&refusal.message))
+    }
+
+    pub(super) async fn import_response(
+        (code, message): (u32, String),
+        outcome: Option<ImportOutcome>,
+    ) -> Result<HttpResponse, Refusal> {
         // The report can name every entry of a full store.
         let body = off_core(move || report::encode(code, &message, outcome));
         Ok(reply::typed(reply::JSON, body.await?))
     }
 }
 
+/// The parameter `ids`, which has commas or is repeated.
+pub(super) fn ids(request: &RoutedRequest<'_>) -> Result<BTreeSet<u64>, Refusal> {
+    let ids = request.form.values("ids").flat_map(|it| it.split(','));
+    let ids = ids.filter(|it| !matches!(it.trim(), "" | "None"));
+    ids.map(|it| number("ids", it)).collect::<Result<_, _>>().map_err(malformed)
+}
+
+pub(super) fn policy(request: &RoutedRequest<'_>) -> Result<ImportPolicy, Refusal> {
+    let policy =
+        request.form.value("policy").map_or(Some(ImportPolicy::Abort), ImportPolicy::parse);
+    policy.ok_or_else(|| malformed("parameter policy must be ABORT, SKIP or OVERWRITE"))
+}
+
 /// Refuses what cannot be the name of one namespace.
-fn checked(namespace: &str) -> Result<&str, Refusal> {
+pub(super) fn checked(namespace: &str) -> Result<&str, Refusal> {
     ConfigKey::new(namespace, "any", "any")?;
     Ok(namespace)
 }

@@ -130,6 +130,10 @@ impl ConfigStoreHandler {
             Get | Describe | Catalog | Remove | Annotate | Beta | StopBeta | Versions
             | Previous => &["dataId", group],
             Version | VersionSides => &["dataId", group, "nid"],
+            Listeners if request.call.version() == ApiVersion::V1 => &["dataId"],
+            Listeners => &["dataId", group],
+            Listened => &["ip"],
+            RemoveByIds => &["ids"],
             Publish => &["dataId", group, "content"],
             _ => return None,
         };

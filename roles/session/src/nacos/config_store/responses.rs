@@ -4,9 +4,9 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::{CACHE_CONTROL, EXPIRES, HeaderValue, PRAGMA};
 use rollcall_base::http::reply;
-use rollcall_core::gateway::config_store::kind_of;
+use rollcall_core::gateway::config_store::{entry_id, kind_of};
 use rollcall_io::http::HttpResponse;
-use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey};
+use rollcall_meta_core::config_store::ConfigEntry;
 use serde_json::{Value, json};
 
 use crate::nacos::versions::ApiVersion;
@@ -56,7 +56,7 @@ pub(super) fn uncached(mut response: HttpResponse) -> HttpResponse {
 pub(super) fn summary(api: ApiVersion, entry: &ConfigEntry) -> Value {
     let key = entry.key();
     let mut fields = json!({
-        "id": id_of(key).to_string(),
+        "id": entry_id(key).to_string(),
         "dataId": key.data_id(),
         "md5": entry.md5(),
         "type": kind_of(entry),
@@ -76,10 +76,4 @@ pub(super) fn summary(api: ApiVersion, entry: &ConfigEntry) -> Value {
         fields["lastModified"] = entry.modified_ms().into();
     }
     fields
-}
-
-/// Stands in for the database id that clients expect: an FNV-1a hash that fits a Java `long`.
-pub(super) fn id_of(key: &ConfigKey) -> u64 {
-    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-    key.to_string().bytes().fold(0xcbf2_9ce4_8422_2325, step) >> 1
 }
