@@ -8,6 +8,7 @@ pub mod export;
 pub mod gray;
 pub mod import;
 pub mod record;
+pub(super) mod removal;
 pub(super) mod rollback;
 pub(super) mod search;
 pub(super) mod versions;

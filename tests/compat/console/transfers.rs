@@ -33,6 +33,7 @@ fn a_browser_imports_copies_and_exports_entries_and_creates_a_namespace() {
     export_and_import_again(&mut browser, directory.path());
 
     assert_eq!(stored(&node, "gateway.yml&group=SHOP&namespace=test")["content"], "name: 网关\r\n");
+    search_and_delete(&mut browser);
     assert_eq!(browser.take_errors(), [""; 0]);
 }
 
@@ -127,4 +128,18 @@ fn export_and_import_again(browser: &mut Browser, directory: &Path) {
     browser.click("Preview");
     browser.click("Import 2 entries");
     browser.wait_for("[role=status]", "2 created");
+}
+
+fn search_and_delete(browser: &mut Browser) {
+    browser.fill("Content contains", "PORT");
+    browser.click("Search");
+    browser.wait_for("mark", "port");
+    browser.wait_for("button:disabled", "Delete selected…");
+    browser.check("Select all");
+    browser.screenshot("content-search");
+    browser.click("Delete selected…");
+    browser.wait_for("td", "to delete");
+    browser.screenshot("delete-preview");
+    browser.click("Delete 1 entry");
+    browser.wait_for("[role=status]", "1 deleted");
 }

@@ -1,19 +1,26 @@
 //! Finds one page of config entries, in the order of their keys.
 
+mod text;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
+use rollcall_core::limits;
 use rollcall_io::executor::rt;
-use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey};
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, ConfigStore};
 use rollcall_meta_core::namespaces;
 
 use crate::auth::config_store_rights::ConfigRights;
 use crate::node::{AdminNode, NodePhase};
+use text::SoughtText;
 
-/// How many entries are examined before other tasks get a turn.
-const SLICE_ENTRIES: usize = 1_000;
+pub(crate) use text::Excerpt;
+
+/// What examining the names of an entry costs, in bytes of content.
+const ENTRY_COST_BYTES: usize = 256;
 
 /// The filters of a search. An empty one matches every entry.
 pub(crate) struct ConfigSearch<'a> {
@@ -22,15 +29,26 @@ pub(crate) struct ConfigSearch<'a> {
     /// A part of the dataId, in any case.
     pub(crate) named: &'a str,
     lowercase_named: String,
+    /// A text in any version of the entry. Only [`Self::run`] applies it.
+    pub(crate) content: &'a str,
     /// The last entry of the previous page.
     pub(crate) after: Option<ConfigKey>,
 }
 
 /// A page of results.
+#[derive(Default)]
 pub(crate) struct FoundConfigs {
     pub(crate) entries: Vec<Arc<ConfigEntry>>,
+    /// The matches of a search for content.
+    pub(crate) excerpts: BTreeMap<ConfigKey, Excerpt>,
     /// The parameter `after` of the next page, if there is one.
     pub(crate) next: Option<String>,
+}
+
+/// Lets other tasks run after each slice of a search.
+struct SearchPace<'a> {
+    node: &'a dyn AdminNode,
+    examined_bytes: usize,
 }
 
 impl<'a> ConfigSearch<'a> {
@@ -51,8 +69,17 @@ impl<'a> ConfigSearch<'a> {
             group: filter("group"),
             named: filter("named"),
             lowercase_named: filter("named").to_lowercase(),
+            content: "",
             after: after.transpose()?,
         })
+    }
+
+    /// Adds the filter in the parameter `containing`.
+    pub(crate) fn with_content(self, params: &'a Params) -> Result<Self, ApiError> {
+        match params.raw("containing").unwrap_or_default().trim() {
+            content if content.len() <= limits::NAME_BYTES_MAX => Ok(Self { content, ..self }),
+            _ => Err(ApiError::Parameter { name: "containing", why: "is too long".to_owned() }),
+        }
     }
 
     pub(super) fn matches(&self, key: &ConfigKey) -> bool {
@@ -63,7 +90,7 @@ impl<'a> ConfigSearch<'a> {
     }
 
     /// The first `limit` matches that the caller may list. A gray version stands for an entry that
-    /// has no ordinary one.
+    /// has no ordinary one. Content is searched only where the caller may read it.
     pub(crate) async fn run(
         &self,
         node: &dyn AdminNode,
@@ -77,23 +104,58 @@ impl<'a> ConfigSearch<'a> {
             None => Box::new(store.iter_namespace(self.namespace)),
         };
         let candidates = store.merge_gray_only(candidates, self.after.as_ref());
-        let mut entries: Vec<Arc<ConfigEntry>> = Vec::new();
-        for (entry, number) in candidates.zip(1_usize..) {
-            if number.is_multiple_of(SLICE_ENTRIES) {
-                pause(node).await;
-            }
+        let text = (!self.content.is_empty()).then(|| SoughtText::new(self.content));
+        let (mut found, mut pace) =
+            (FoundConfigs::default(), SearchPace { node, examined_bytes: 0 });
+        for entry in candidates {
+            pace.on_examined(ENTRY_COST_BYTES).await;
             let key = entry.key();
             if !self.matches(key) || !rights.may_list(key) {
                 continue;
             }
-            if entries.len() == limit {
-                let next = entries.last().map(|last| last.key().to_string());
-                return FoundConfigs { entries, next };
+            let mut excerpt = None;
+            if let Some(text) = &text {
+                if rights.may_read(key) {
+                    excerpt = pace.find(text, &store, key).await;
+                }
+                if excerpt.is_none() {
+                    continue;
+                }
             }
-            entries.push(Arc::clone(entry));
+            if found.entries.len() == limit {
+                found.next = found.entries.last().map(|last| last.key().to_string());
+                break;
+            }
+            found.excerpts.extend(excerpt.map(|it| (key.clone(), it)));
+            found.entries.push(Arc::clone(entry));
         }
-        let next = None;
-        FoundConfigs { entries, next }
+        found
+    }
+}
+
+impl SearchPace<'_> {
+    async fn on_examined(&mut self, bytes: usize) {
+        self.examined_bytes += bytes;
+        if self.examined_bytes >= limits::CONFIG_SEARCH_SLICE_BYTES {
+            self.examined_bytes = 0;
+            pause(self.node).await;
+        }
+    }
+
+    /// Searches the ordinary version of an entry, and then its gray versions.
+    async fn find(
+        &mut self,
+        text: &SoughtText,
+        store: &ConfigStore,
+        key: &ConfigKey,
+    ) -> Option<Excerpt> {
+        for version in store.get(key).into_iter().chain(store.gray_versions(key)) {
+            let excerpt = text.find(version, async |bytes| self.on_examined(bytes).await).await;
+            if excerpt.is_some() {
+                return excerpt;
+            }
+        }
+        None
     }
 }
 

@@ -3,6 +3,7 @@
 mod batch;
 mod comparison;
 pub(crate) mod copy;
+pub(crate) mod deletion;
 mod draft;
 pub(crate) mod editor;
 pub(crate) mod export;
@@ -12,8 +13,6 @@ pub(crate) mod listeners;
 pub(crate) mod namespace_list;
 mod textarea;
 pub(crate) mod versions;
-
-use std::sync::Arc;
 
 use hyper::StatusCode;
 use maud::{Markup, html};
@@ -29,7 +28,7 @@ use super::{
 };
 use crate::api::ApiCall;
 use crate::config_store;
-use crate::config_store::search::ConfigSearch;
+use crate::config_store::search::{ConfigSearch, Excerpt, FoundConfigs};
 use crate::node::AdminNode;
 use crate::operations::config_checks::{background, warnings};
 
@@ -45,9 +44,10 @@ pub(crate) async fn delete(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     Ok(redirect(&link(paths::CONFIGS, &[("done", "true")])))
 }
 
-/// `/console/configs?namespace=&group=&named=&after=`.
+/// `/console/configs?namespace=&group=&named=&containing=&after=`.
 pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
-    let search = ConfigSearch::from_params(context.node, context.params)?;
+    let search =
+        ConfigSearch::from_params(context.node, context.params)?.with_content(context.params)?;
     let rows = limits::CONSOLE_ROWS_MAX;
     let found = search.run(context.node, context.configs, rows).await;
     let page_after = |after: &str| {
@@ -55,6 +55,7 @@ pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> 
             ("namespace", search.namespace),
             ("group", search.group),
             ("named", search.named),
+            ("containing", search.content),
             ("after", after),
         ];
         link(paths::CONFIGS, &filters)
@@ -71,14 +72,20 @@ pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> 
             (Namespace::OfConfig.field(context, search.namespace, namespaces))
             label { span { "Group" } input name="group" value=(search.group); }
             label { span { "Name contains" } input type="search" name="named" value=(search.named); }
+            @if context.configs.has_any(Permission::ReadConfig) {
+                label { span { "Content contains" } input type="search" name="containing" value=(search.content); }
+            }
             button { "Search" }
             @if context.configs.has_any(Permission::WriteConfig) {
                 a.button.quiet href=(link(paths::CONFIG_EDIT, &[("namespace", search.namespace)])) { "New entry…" }
             }
         }
+        @if !search.content.is_empty() && context.configs.lists_all && !context.configs.may_read_all() {
+            p.soft { "Only the content that you may read is searched." }
+        }
         @if found.entries.is_empty() {
             p.none { @if store.is_empty() { "No config entries are stored." } @else { "No entry matches." } }
-        } @else { (table(context, &found.entries)) }
+        } @else { (table(context, &found)) }
         (parts::pagination(search.after.is_some(), page_after(""), found.next.as_deref().map(page_after)))
         @if !context.configs.has_any(Permission::WriteConfig) { (permission_notice(context, Permission::WriteConfig)) }
     })
@@ -99,19 +106,23 @@ fn list_links(context: &PageContext<'_>, search: &ConfigSearch<'_>) -> Markup {
     } }
 }
 
-/// The entries, in a form that selects those to copy.
-fn table(context: &PageContext<'_>, entries: &[Arc<ConfigEntry>]) -> Markup {
+/// The entries, in a form that selects those to copy or to delete.
+fn table(context: &PageContext<'_>, found: &FoundConfigs) -> Markup {
+    let keys = || found.entries.iter().map(|it| it.key());
+    let copies = keys().any(|key| may_copy(context, key));
+    let deletes = keys().any(|key| context.configs.may_write(key));
     html! { form.selection method="post" action=(paths::CONFIGS_COPY_PREVIEW) {
         div.wide { table {
             thead { tr {
                 th scope="col" { "Name" } th scope="col" { "Group" } th scope="col" { "Namespace" } th scope="col" { "Type" }
                 th.number scope="col" { "Size" } th scope="col" { "Last change" }
             } }
-            tbody { @for entry in entries { (row(context, entry)) } }
+            tbody { @for entry in &found.entries { (row(context, entry, found.excerpts.get(entry.key()))) } }
         } }
-        @if entries.iter().any(|it| may_copy(context, it.key())) { p.buttons {
+        @if copies || deletes { p.buttons {
             label.check hidden { input #all type="checkbox"; "Select all on this page" }
-            button { "Copy selected…" }
+            @if copies { button { "Copy selected…" } }
+            @if deletes { button.quiet formaction=(paths::CONFIGS_DELETE_PREVIEW) { "Delete selected…" } }
         } }
     } }
 }
@@ -120,14 +131,15 @@ fn may_copy(context: &PageContext<'_>, key: &ConfigKey) -> bool {
     context.configs.may_read(key) && context.configs.has_any(Permission::WriteConfig)
 }
 
-fn row(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
+fn row(context: &PageContext<'_>, entry: &ConfigEntry, excerpt: Option<&Excerpt>) -> Markup {
     let key = entry.key();
     html! { tr {
         th scope="row" {
-            @if may_copy(context, key) && entry.gray().is_none() { input type="checkbox" name="entry" value=(key) aria-label={ "Select " (key.data_id()) }; }
+            @if may_copy(context, key) && entry.gray().is_none() || context.configs.may_write(key) { input type="checkbox" name="entry" value=(key) aria-label={ "Select " (key.data_id()) }; }
             a href=(entry_link(paths::CONFIG, key)) { (key.data_id()) }
             @for version in context.node.meta().configs().gray_versions(key) { " " (gray::badge(version.gray_name())) }
-            @if entry.gray().is_some() { " " span.soft { "no ordinary content" } } }
+            @if entry.gray().is_some() { " " span.soft { "no ordinary content" } }
+            @if let Some(it) = excerpt { div.excerpt { (gray::badge(&it.gray_name)) " " code { (it.before) mark { (it.matched) } (it.after) } } } }
         td { (key.group()) }
         td { (Namespace::OfConfig.show(context, key.namespace())) }
         td { (entry.kind()) }
@@ -217,14 +229,11 @@ pub(crate) async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup
         target += &format!("&ifMd5={}", entry.md5());
     }
     let gray_count = context.node.meta().configs().gray_versions(&key).count();
-    let has_history = context.node.meta().is_upgraded();
     Ok(html! { section.ask {
         h1 { "Delete entry?" }
         p.subject { b { (key.data_id()) } span.soft { " in group " (key.group()) " of namespace " (Namespace::OfConfig.show(context, key.namespace())) } }
         @if gray_count > 0 { p.notice role="alert" { "This also stops " (gray_count) @if gray_count == 1 { " gray release." } @else { " gray releases." } } }
-        p { "Listeners are notified at once. " @if has_history {
-            "You can restore the entry as long as the history keeps it."
-        } @else { "The history is not being recorded yet, so you may be unable to undo this." } }
+        p { "Listeners are notified at once. " (undo_advice(context)) }
         @if context.configs.may_write(&key) {
             form method="post" action=(target) {
                 button.grave { "Delete entry" }
@@ -232,6 +241,13 @@ pub(crate) async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup
             }
         } @else { (permission_notice(context, Permission::WriteConfig)) }
     } })
+}
+
+fn undo_advice(context: &PageContext<'_>) -> &'static str {
+    match context.node.meta().is_upgraded() {
+        true => "You can restore an entry as long as the history keeps it.",
+        false => "The history is not being recorded yet, so you may be unable to undo this.",
+    }
 }
 
 /// The page that answers a form.

@@ -149,7 +149,7 @@ function trackSelection(all) {
     const count = boxes.filter(box => box.checked).length;
     all.checked = count === boxes.length;
     all.indeterminate = count > 0 && !all.checked;
-    all.form.querySelector('button').disabled = count === 0;
+    all.form.querySelectorAll('button').forEach(button => { button.disabled = count === 0; });
   }
 
   all.parentElement.hidden = false;

@@ -13,6 +13,9 @@ pub(crate) const CONFIGS_IMPORT_PREVIEW: &str = "/console/configs/import/preview
 /// A POST stores the copies.
 pub(crate) const CONFIGS_COPY: &str = "/console/configs/copy";
 pub(crate) const CONFIGS_COPY_PREVIEW: &str = "/console/configs/copy/preview";
+/// A POST deletes the previewed entries.
+pub(crate) const CONFIGS_DELETE: &str = "/console/configs/delete";
+pub(crate) const CONFIGS_DELETE_PREVIEW: &str = "/console/configs/delete/preview";
 /// The page that describes an export, and links to its download.
 pub(crate) const CONFIGS_EXPORT: &str = "/console/configs/export";
 pub(crate) const CONFIGS_DOWNLOAD: &str = "/console/configs/download";

@@ -1,5 +1,6 @@
 //! The permissions and errors of the console's imports, copies, exports and namespaces.
 
+mod daily;
 mod names;
 mod races;
 mod uploads;

@@ -172,7 +172,7 @@ fn the_lists_of_listeners_cover_all_nodes() {
 fn a_foreign_id_is_an_unknown_one_and_foreign_listens_are_hidden() {
     let api = Api::start(Options::cores(1).set("admin.token", TOKEN));
     let all = log_in(&api.node, "all", "--read-config * --write-config * --anyway");
-    let flags = "--read-config *#@#dev --read-config *#@#shared --write-config *#@#dev --anyway";
+    let flags = "--read-config *#@#dev,*#@#shared --write-config *#@#dev --anyway";
     let team = log_in(&api.node, "team", flags);
     let (all, team) = (Script(&api.node, &all), Script(&api.node, &team));
     let [own, shared, foreign] =

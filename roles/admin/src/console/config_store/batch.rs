@@ -1,4 +1,5 @@
-//! What an import and a copy share: a preview of the entries, and then storing them.
+//! What an import and a copy share: a preview of the entries, and then storing them. A deletion uses the
+//! same selection and form.
 //!
 //! The node keeps nothing between the two requests. The browser sends the form again with the checksum of
 //! the preview, and the node stores the entries only if a preview would still be the same. Each write
@@ -7,15 +8,17 @@
 mod plan;
 mod preview;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hyper::StatusCode;
 use maud::{Markup, html};
 use rollcall_base::admin_api::import_report::ImportAction;
+use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult};
 use rollcall_core::limits;
 use rollcall_io::http::{ClientPresence, HttpResponse};
-use rollcall_meta_core::config_store::ConfigEntry;
+use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey};
 use rollcall_protocol::nacos::Form;
 use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 
@@ -24,7 +27,10 @@ use super::{PROTOCOL, form_response};
 use crate::api::ApiCall;
 use crate::auth::audit::with_detail;
 use crate::config_store::import::{self, Consent};
+use crate::config_store::search::parse_key;
 use crate::console::{PageContext, SIGN_IN, figures, link, paths, redirect};
+
+pub(super) use preview::list;
 
 /// The values of the field `onConflict`, with their labels.
 const POLICIES: [(&str, &str, ImportAction); 3] = [
@@ -181,12 +187,21 @@ impl BatchForm<'_> {
     }
 }
 
+/// The keys in the fields `entry`. `verb` names what the form does with them.
+pub(super) fn selection(params: &Params, verb: &str) -> Result<BTreeSet<ConfigKey>, ApiError> {
+    let texts = params.pairs().filter(|(name, _)| *name == "entry");
+    let keys: Option<BTreeSet<_>> = texts.map(|(_, text)| parse_key(text)).collect();
+    keys.filter(|it| !it.is_empty()).ok_or_else(|| ApiError::Invalid {
+        why: format!("select the entries to {verb} in the list"),
+    })
+}
+
 /// Shows whether the browser still waits for the response to a form.
 pub(super) fn presence(call: &ApiCall) -> ClientPresence {
     call.request.head.extensions.get().cloned().unwrap_or_default()
 }
 
-/// The end of both forms. `advice` follows the message about a failed request.
+/// The end of all these forms. `advice` follows the message about a failed request.
 pub(super) fn form_end(review: &Markup, advice: &str) -> Markup {
     html! {
         p.buttons { button { "Preview" } a.button.quiet href=(paths::CONFIGS) { "Cancel" } }
@@ -199,7 +214,7 @@ pub(super) fn form_end(review: &Markup, advice: &str) -> Markup {
 
 /// The confirmation of a change, with the counts of a stored batch.
 pub(super) fn done_notice(context: &PageContext<'_>) -> Markup {
-    let counts = OUTCOMES.into_iter().filter_map(|(name, _)| {
+    let counts = OUTCOMES.into_iter().map(|(name, _)| name).chain(["deleted"]).filter_map(|name| {
         let count = context.value(name)?.parse::<u64>().ok().filter(|it| *it > 0)?;
         Some(format!("{} {name}", figures::count(count)))
     });

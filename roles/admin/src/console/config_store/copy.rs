@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 
 use hyper::StatusCode;
 use maud::{Markup, html};
-use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::ConfigKey;
 use rollcall_meta_core::namespaces::resolve;
 use rollcall_protocol::nacos::Form;
 
-use super::batch::{BatchFields, BatchForm, BatchStep, EntryBatch, form_end};
+use super::batch::{BatchFields, BatchForm, BatchStep, EntryBatch, form_end, selection};
 use super::editor::parse_form;
 use super::{background, entry_count, form_response, heading};
 use crate::api::ApiCall;
@@ -42,7 +41,8 @@ async fn submit(
     step: BatchStep,
 ) -> Result<HttpResponse, ApiError> {
     let params = parse_form(&call.request)?;
-    let (keys, fields) = (selection(&params)?, BatchFields::of(&Form::new(params.pairs()))?);
+    let (keys, fields) =
+        (selection(&params, "copy")?, BatchFields::of(&Form::new(params.pairs()))?);
     let render = &|review: &Markup| form(context, &keys, &fields, review);
     if matches!(step, BatchStep::Preview) && params.raw("namespace").is_none() {
         return Ok(form_response(context, StatusCode::OK, &render(&html! {})));
@@ -56,16 +56,6 @@ async fn submit(
         render,
     };
     Ok(sent.respond(step, copies(context, &keys, &fields).await).await)
-}
-
-/// The keys in the fields `entry`.
-fn selection(params: &Params) -> Result<BTreeSet<ConfigKey>, ApiError> {
-    let texts = params.pairs().filter(|(name, _)| *name == "entry");
-    let keys: Option<BTreeSet<_>> =
-        texts.map(|(_, text)| config_store::search::parse_key(text)).collect();
-    keys.filter(|it| !it.is_empty()).ok_or_else(|| ApiError::Invalid {
-        why: "select the entries to copy in the list".to_owned(),
-    })
 }
 
 async fn copies(

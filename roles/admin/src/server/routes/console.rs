@@ -18,7 +18,7 @@ use crate::console::actions::ConsoleAction::{
     self, DisableClients, EnableClients, PauseMoves, ResumeMoves, ResumePushing, StopPushing,
 };
 use crate::console::config_store::{
-    self, copy, editor, export, gray, import, listeners, namespace_list, versions,
+    self, copy, deletion, editor, export, gray, import, listeners, namespace_list, versions,
 };
 use crate::console::{
     self, Frame, PageContext, connections, instances, operators, overview, paths, services,
@@ -98,7 +98,7 @@ fn forms() -> Vec<Route> {
     ]
 }
 
-/// Imports, exports, copies and namespaces.
+/// Imports, exports, copies, deletions and namespaces.
 fn transfers() -> Vec<Route> {
     vec![
         page(paths::CONFIGS_IMPORT, Frame::CONFIGS, import::page).configs(Show),
@@ -110,6 +110,10 @@ fn transfers() -> Vec<Route> {
             .requires(Administer)
             .configs(Write),
         administer(paths::CONFIGS_COPY, rendering(copy::store)).configs(Write),
+        post_query(paths::CONFIGS_DELETE_PREVIEW, rendering(deletion::preview))
+            .requires(Administer)
+            .configs(Write),
+        administer(paths::CONFIGS_DELETE, rendering(deletion::perform)).configs(Write),
         page(paths::CONFIGS_EXPORT, Frame::CONFIGS, export::page).configs(Show),
         get(paths::CONFIGS_DOWNLOAD, rendering(export::download))
             .requires(Administer)

@@ -62,7 +62,7 @@ fn with_action(plan: &BatchPlan, action: ImportAction) -> impl Iterator<Item = &
     planned.filter(move |(_, it)| **it == action).map(|(entry, _)| entry)
 }
 
-fn list(class: &str, title: &str, lines: &[String]) -> Markup {
+pub(in crate::console::config_store) fn list(class: &str, title: &str, lines: &[String]) -> Markup {
     html! { @if !lines.is_empty() { section class=(class) {
         h3 { (title) }
         ul { @for line in lines.iter().take(ROWS_MAX) { li { (line) } } }

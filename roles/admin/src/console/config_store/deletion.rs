@@ -1,0 +1,210 @@
+//! The form that deletes selected entries after a preview.
+//!
+//! The preview has a checksum of each entry, which the browser sends back. An entry that no longer has
+//! its checksum stays, and the others are deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hyper::StatusCode;
+use maud::{Markup, html};
+use rollcall_base::admin_api::config_store::ClusterListeners;
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{self, ApiError, ChangeResult};
+use rollcall_core::limits;
+use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::config_store::ConfigKey;
+
+use super::batch::{form_end, list, selection};
+use super::editor::parse_form;
+use super::{PROTOCOL, entry_count, entry_link, form_response, gray, heading, undo_advice};
+use crate::api::ApiCall;
+use crate::auth::audit::with_detail;
+use crate::config_store::removal::{self, RemovalReport};
+use crate::config_store::search::parse_key;
+use crate::console::namespaces::Namespace;
+use crate::console::{PageContext, figures, link, paths, redirect};
+use crate::operations::settings;
+use crate::queries::survey::listeners::cluster_listeners;
+
+/// The number of an entry's listeners that the preview names.
+const NAMED_LISTENERS_MAX: usize = 3;
+
+/// One selected entry.
+struct PreviewRow<'a> {
+    key: &'a ConfigKey,
+    /// The checksum of an entry to delete, or why it is not deleted.
+    verdict: Result<String, &'static str>,
+    gray_names: Vec<String>,
+    listeners: Option<ClusterListeners>,
+}
+
+/// `POST /console/configs/delete/preview`, with the fields `entry`.
+pub(crate) async fn preview(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let keys = selected(&parse_form(&call.request)?)?;
+    Ok(respond(context, StatusCode::OK, &html! {}, &keys).await)
+}
+
+/// `POST /console/configs/delete`. Each field `seen` is a checksum, a space and a key.
+pub(crate) async fn perform(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let form = parse_form(&call.request)?;
+    let mut keys = selected(&form)?;
+    let seen = form.pairs().filter(|(name, _)| *name == "seen").map(|(_, text)| {
+        let (checksum, key) = text.split_once(' ')?;
+        Some((parse_key(key).filter(|it| keys.contains(it))?, checksum))
+    });
+    let seen = seen.collect::<Option<BTreeMap<_, _>>>().filter(|it| !it.is_empty());
+    let seen = seen.ok_or_else(|| ApiError::Invalid {
+        why: "preview the entries before you delete them".to_owned(),
+    })?;
+    let report = call.config_editor(context.node, PROTOCOL).remove_reviewed(seen).await?;
+    let deleted: Vec<_> = report.deleted.iter().map(ToString::to_string).collect();
+    let detail = format!("entries={} keys={}", deleted.len(), deleted.join(","));
+    if report.changed.is_empty() && report.failed.is_empty() {
+        return Ok(with_detail(redirect(&list_link(&report.deleted)), detail));
+    }
+    keys.retain(|key| !report.deleted.contains(key));
+    let mut response = respond(context, StatusCode::CONFLICT, &result(&report), &keys).await;
+    if deleted.is_empty() {
+        let why = "the entries have changed since the preview, or their deletion is not confirmed";
+        response = reply::with_result(response, ChangeResult::Refused(why.to_owned()));
+    }
+    Ok(with_detail(response, detail))
+}
+
+fn selected(form: &Params) -> Result<BTreeSet<ConfigKey>, ApiError> {
+    let (keys, limit) = (selection(form, "delete")?, limits::CONSOLE_ROWS_MAX);
+    if keys.len() > limit {
+        let why = format!("the console deletes up to {limit} entries at once");
+        return Err(ApiError::Invalid { why });
+    }
+    Ok(keys)
+}
+
+/// The list that had these entries.
+fn list_link(deleted: &[ConfigKey]) -> String {
+    let mut namespaces = deleted.iter().map(ConfigKey::namespace);
+    let only = namespaces.next().filter(|first| namespaces.all(|it| it == *first));
+    let count = deleted.len().to_string();
+    link(
+        paths::CONFIGS,
+        &[("namespace", only.unwrap_or_default()), ("done", "true"), ("deleted", &count)],
+    )
+}
+
+fn result(report: &RemovalReport) -> Markup {
+    let changed: Vec<_> = report.changed.iter().map(ToString::to_string).collect();
+    let failed: Vec<_> = report.failed.iter().map(|(key, why)| format!("{key}: {why}")).collect();
+    html! {
+        p.notice role="alert" {
+            "Deleted " (report.deleted.len()) " of " (entry_count(report.deleted.len() + changed.len() + failed.len())) "."
+        }
+        (list("warnings", "Changed since the preview, and not deleted", &changed))
+        (list("warnings", "Deletion not confirmed", &failed))
+    }
+}
+
+/// The form, with a preview below `result`.
+async fn respond(
+    context: &PageContext<'_>,
+    mut status: StatusCode,
+    result: &Markup,
+    keys: &BTreeSet<ConfigKey>,
+) -> HttpResponse {
+    let preview = match rows(context, keys).await {
+        Ok(rows) => render(context, &rows),
+        Err(error) => {
+            status = error.status();
+            html! { p.notice role="alert" { "The preview failed: " (error) "." } }
+        }
+    };
+    // The script replaces only this section, and the selection shrinks with each deletion.
+    let review = html! { @for key in keys { input type="hidden" name="entry" value=(key); } (result) (preview) };
+    let page = html! {
+        (heading("Delete entries"))
+        form.batch method="post" action={ (paths::CONFIGS_DELETE_PREVIEW) "#review" } autocomplete="off" {
+            p { "Gray versions are deleted with their entries, and listeners are notified at once. " (undo_advice(context)) }
+            (form_end(&review, ""))
+        }
+    };
+    form_response(context, status, &page)
+}
+
+async fn rows<'a>(
+    context: &PageContext<'_>,
+    keys: &'a BTreeSet<ConfigKey>,
+) -> Result<Vec<PreviewRow<'a>>, ApiError> {
+    let PageContext { node, configs, .. } = *context;
+    settings::require_current(node).await?;
+    let store = node.meta().configs().clone();
+    // A silent node delays every query.
+    let until = node.monotonic() + limits::CONFIG_ANALYSIS_TIMEOUT;
+    let mut rows = Vec::new();
+    for key in keys {
+        let verdict = match store.versions(key).next() {
+            _ if !configs.may_write(key) => Err("you may not delete it"),
+            None => Err("does not exist"),
+            Some(_) => Ok(removal::checksum(&store, configs, key)),
+        };
+        let mut row = PreviewRow { key, verdict, gray_names: Vec::new(), listeners: None };
+        if row.verdict.is_ok() {
+            row.gray_names.extend(store.gray_versions(key).map(|it| it.gray_name().to_owned()));
+            if configs.may_list(key) && node.monotonic() < until {
+                row.listeners = Some(cluster_listeners(node, key).await);
+            }
+        }
+        rows.push(row);
+    }
+    Ok(rows)
+}
+
+fn render(context: &PageContext<'_>, rows: &[PreviewRow<'_>]) -> Markup {
+    let deleted = rows.iter().filter(|it| it.verdict.is_ok()).count();
+    let listened = rows.iter().flat_map(|it| &it.listeners).filter(|it| it.list.count > 0).count();
+    let totals =
+        [(deleted, "to delete"), (listened, "with listeners"), (rows.len() - deleted, "to skip")];
+    html! { div.reviewed {
+        h2 { "Preview" }
+        p.facts.totals { @for (count, label) in totals { @if count > 0 { span { b { (count) } " " (label) } } } }
+        div.wide { table {
+            thead { tr { @for name in ["Name", "Group", "Namespace", "Gray versions", "Listeners", "Result"] { th scope="col" { (name) } } } }
+            tbody { @for row in rows { tr {
+                th scope="row" { (row.key.data_id()) }
+                td { (row.key.group()) }
+                td { (Namespace::OfConfig.show(context, row.key.namespace())) }
+                td { @for name in &row.gray_names { (gray::badge(name)) " " } }
+                td { @if row.verdict.is_ok() { (listeners(row)) } }
+                td { @match &row.verdict {
+                    Ok(checksum) => {
+                        input type="hidden" name="seen" value={ (checksum) " " (row.key) };
+                        span.badge.lacking { "to delete" }
+                    }
+                    Err(why) => { span.badge.plain { (why) } }
+                } }
+            } } }
+        } }
+        @if deleted == 0 { p.none { "There is nothing to delete." } } @else { p.buttons {
+            button.grave formaction=(paths::CONFIGS_DELETE) { "Delete " (entry_count(deleted)) }
+        } }
+    } }
+}
+
+fn listeners(row: &PreviewRow<'_>) -> Markup {
+    let Some(ClusterListeners { list, unanswered }) = &row.listeners else {
+        return html! { span.soft { "unknown" } };
+    };
+    let named = list.listeners.iter().take(NAMED_LISTENERS_MAX);
+    let named: Vec<_> =
+        named.map(|it| format!("{} {}", it.app, it.beta_address).trim().to_owned()).collect();
+    html! {
+        a href=(entry_link(paths::CONFIG_LISTENERS, row.key)) {
+            @if !unanswered.is_empty() { "at least " } (figures::count(list.count as u64))
+        }
+        " " span.soft { (named.join(", ")) @if list.count > named.len() { ", …" } }
+    }
+}
