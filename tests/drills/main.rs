@@ -8,6 +8,7 @@ mod guides;
 mod large_cluster;
 mod overload;
 mod persistent;
+mod roles_upgrade;
 mod sdks;
 mod shapes;
 mod upgrade;

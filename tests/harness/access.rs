@@ -18,6 +18,16 @@ impl Key {
         Self { name: name.to_owned(), secret: add_key(node, name, permissions) }
     }
 
+    /// Creates a user with `add-user` and these flags.
+    pub fn add_user(node: &Rollcall, name: &str, flags: &[&str]) -> Self {
+        let (secret, file) = (format!("password-of-{name}"), tempfile::NamedTempFile::new());
+        let file = file.expect("a temporary file");
+        std::fs::write(&file, &secret).expect("a writable file");
+        let path = file.path().to_str().expect("a plain path");
+        run_access_ok(node, &[&["add-user", name, "--password-file", path], flags].concat());
+        Self { name: name.to_owned(), secret }
+    }
+
     /// The `Authorization` header, with its line end.
     pub fn bearer(&self) -> String {
         format!("Authorization: Bearer {}:{}\r\n", self.name, self.secret)

@@ -7,6 +7,7 @@ mod passwords;
 mod recovery;
 mod requirements;
 mod revocation;
+mod roles;
 mod throttling;
 
 use rollcall_tests::access::{Key, add_key};
