@@ -5,5 +5,6 @@ mod access_warnings;
 mod admin_ports;
 mod client_certificates;
 mod guards;
+mod members;
 mod proxies;
 mod tls;

@@ -26,7 +26,7 @@ pub use hints::{CauseHints, HintKind};
 pub use record::ListEvent;
 pub use record::entries_in;
 pub use recorder::Recorder;
-pub use search::{HistoryPage, Search};
+pub use search::{HistoryPage, Search, ServiceSelector};
 
 #[cfg(test)]
 mod tests;

@@ -47,6 +47,8 @@ use rollcall_protocol::model::names::{DataInfoId, Name};
 use crate::Role;
 use crate::auth::access::permission_denied;
 use crate::auth::config_store_rights::ConfigRights;
+use crate::auth::member::Member;
+use crate::auth::route_policy::RoutePolicy;
 use crate::config_store::ConfigEditor;
 use crate::node::AdminNode;
 use discovery::DiscoveryWarnings;
@@ -54,6 +56,8 @@ use discovery::DiscoveryWarnings;
 /// An admitted request, as a handler receives it.
 pub(super) struct ApiCall {
     pub(super) request: HttpRequest,
+    /// The node, as far as the caller may see it.
+    pub(super) node: Rc<dyn AdminNode>,
     /// The admin port that received the request.
     pub(super) port: Role,
     pub(super) access: Rc<AccessPolicy>,
@@ -66,6 +70,8 @@ pub(super) struct ApiCall {
     /// The name of the caller's key or other credential.
     pub(super) credential: Name,
     pub(super) configs: ConfigRights,
+    /// The permissions of the caller's key, if it has one.
+    pub(super) member: Option<Member>,
     pub(super) params: Params,
     pub(super) warnings: Rc<DiscoveryWarnings>,
 }
@@ -78,6 +84,13 @@ impl ApiCall {
         protocol: &str,
     ) -> ConfigEditor<'a> {
         ConfigEditor { node, rights: &self.configs, author: self.author(protocol) }
+    }
+
+    /// Whether the caller may open a page with this policy.
+    pub(super) fn may_open(&self, page: RoutePolicy) -> bool {
+        let free = if self.configs.lists_all { AdminRole::Read } else { AdminRole::Nothing };
+        self.admin_role.max(free) >= page.required_role
+            || self.member.as_ref().is_some_and(|it| page.members.admits(it))
     }
 
     fn author(&self, protocol: &str) -> ConfigAuthor {

@@ -4,5 +4,6 @@ pub(crate) mod access;
 pub(super) mod audit;
 pub(super) mod config_store_rights;
 pub(super) mod form_origin;
+pub(super) mod member;
 pub(super) mod route_policy;
 pub(super) mod tickets;

@@ -39,9 +39,12 @@ use rollcall_base::config::redaction::{redact_echo, redact_url};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{ApiError, typed};
 use rollcall_io::http::{HttpResponse, RequestHead};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::tools::{instance_id, namespace_name};
 
 use crate::api::ApiCall;
 use crate::auth::config_store_rights::ConfigRights;
+use crate::auth::member::Member;
 use crate::node::AdminNode;
 
 pub(crate) use actions::result_page;
@@ -64,6 +67,22 @@ const MENU: [(&str, &str); 6] = [
     (Frame::HISTORY.menu_path, "History"),
     (Frame::ADMIN.menu_path, "Admin"),
 ];
+
+/// Which pages of [`MENU`] a user may open. The default has none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Menu([bool; MENU.len()]);
+
+impl Menu {
+    /// The overview shows the nodes, so it is only for a user who `sees_all`.
+    pub(crate) fn new(may_open: impl Fn(&str) -> bool, sees_all: bool) -> Self {
+        Self(MENU.map(|(path, _)| may_open(path) && (sees_all || path != ROOT)))
+    }
+
+    /// The path and the name of each page.
+    fn pages(self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        MENU.into_iter().zip(self.0).filter_map(|(page, is_open)| is_open.then_some(page))
+    }
+}
 
 /// What surrounds the content of a page: its title, and the menu entry that is highlighted.
 #[derive(Clone, Copy)]
@@ -88,7 +107,8 @@ impl Frame<'_> {
 
     /// Renders a whole page with this content.
     pub(crate) fn render(self, context: &PageContext<'_>, content: &Markup) -> HttpResponse {
-        let page = layout(self.title, self.menu_path, &account_menu(context), content);
+        let page =
+            layout(self.title, context.user.menu, self.menu_path, &account_menu(context), content);
         html_response(StatusCode::OK, page)
     }
 }
@@ -101,6 +121,8 @@ pub(crate) struct PageContext<'a> {
     pub(crate) page: &'a str,
     pub(crate) history: &'a RefCell<RecentHistory>,
     pub(crate) user: ConsoleUser,
+    /// The permissions of the user's key, if it has one.
+    pub(crate) member: Option<&'a Member>,
     pub(crate) configs: &'a ConfigRights,
     /// Whether clients need a key even while none exists.
     pub(crate) requires_keys: bool,
@@ -111,6 +133,7 @@ pub(crate) struct PageContext<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConsoleUser {
     pub(crate) is_signed_in: bool,
+    pub(crate) menu: Menu,
     /// Whether the user may make changes in the console.
     pub(crate) may_operate: bool,
     /// Whether a token or an access key exists.
@@ -124,6 +147,18 @@ impl PageContext<'_> {
 
     fn path(&self) -> &str {
         self.page.split('?').next().unwrap_or_default()
+    }
+
+    /// Whether the user may change instances of a service. A key changes only its own.
+    fn may_change(&self, service: &DataInfoId) -> bool {
+        self.user.may_operate || self.member.is_some_and(|it| it.services.may_publish(service))
+    }
+
+    /// Whether the user may know that a namespace was created, and its name and description.
+    fn sees_namespace(&self, id: &str) -> bool {
+        self.configs.lists_all
+            || self.configs.reaches_namespace(namespace_name(id))
+            || self.member.is_some_and(|it| it.services.reaches_namespace(instance_id(id)))
     }
 
     /// The link to the sign-in page, which then returns to this page.
@@ -143,6 +178,14 @@ pub(crate) async fn redirect_to_overview(_: &dyn AdminNode, _: &ApiCall) -> Http
     redirect(ROOT)
 }
 
+/// `/console`: the overview, or else the first page of the user's menu.
+pub(crate) async fn start_page(context: &PageContext<'_>, _: &ApiCall) -> HttpResponse {
+    match context.user.menu.pages().next() {
+        Some((path, _)) if path != ROOT => redirect(path),
+        _ => Frame::OVERVIEW.render(context, &overview::page(context).await),
+    }
+}
+
 /// `/console/service`, which has the name of the service as its title.
 pub(crate) async fn service_page(
     context: &PageContext<'_>,
@@ -157,24 +200,29 @@ pub(crate) async fn service_page(
 /// `GET /console/sign-in`.
 pub(crate) async fn sign_in_page(context: &PageContext<'_>, _: &ApiCall) -> HttpResponse {
     let content = sign_in::page(context, None);
-    html_response(StatusCode::OK, layout("Sign in", "", &html! {}, &content))
+    html_response(StatusCode::OK, layout("Sign in", context.user.menu, "", &html! {}, &content))
 }
 
 /// Renders the sign-in form after a failed attempt.
 pub(crate) fn sign_in_again(context: &PageContext<'_>, error: &ApiError) -> HttpResponse {
     let content = sign_in::page(context, Some(&error.to_string()));
-    html_response(error.status(), layout("Sign in", "", &html! {}, &content))
+    html_response(error.status(), layout("Sign in", context.user.menu, "", &html! {}, &content))
 }
 
 /// The response to a rejected request. A GET that lacks permission is redirected to the sign-in
-/// page.
-pub(crate) fn rejection(error: &ApiError, head: &RequestHead) -> HttpResponse {
+/// page, unless its user has signed in already.
+pub(crate) fn rejection(error: &ApiError, head: &RequestHead, is_signed_in: bool) -> HttpResponse {
     let is_denied = matches!(error, ApiError::Unauthorized { .. } | ApiError::Forbidden { .. });
     if !is_denied || head.method != Method::GET {
         return error_page(error);
     }
     let target = head.uri.path_and_query().map_or(ROOT, |target| target.as_str());
-    redirect(&link(SIGN_IN, &[("next", &redact_url(target))]))
+    let sign_in = link(SIGN_IN, &[("next", &redact_url(target))]);
+    if !is_signed_in {
+        return redirect(&sign_in);
+    }
+    let content = html! { p { (error) } p { a href=(sign_in) { "Sign in as another user" } } };
+    message_page(error.status(), "Permission denied", &content)
 }
 
 /// Renders an error page.
@@ -211,7 +259,26 @@ fn message_page(status: StatusCode, title: &str, content: &Markup) -> HttpRespon
         (content)
         p { a href=(ROOT) { "Back to the overview" } }
     } };
-    html_response(status, layout(title, "", &html! {}, &content))
+    let mut page = html_response(status, layout(title, Menu::default(), "", &html! {}, &content));
+    page.extensions_mut().insert(Message { title: title.to_owned(), content });
+    page
+}
+
+/// The parts of a page that was rendered without knowing its user.
+#[derive(Clone)]
+struct Message {
+    title: String,
+    content: Markup,
+}
+
+/// Adds the user's menu to a page that only shows a message.
+pub(crate) fn with_menu(mut page: HttpResponse, menu: impl FnOnce() -> Menu) -> HttpResponse {
+    match page.extensions_mut().remove() {
+        Some(Message { title, content }) => {
+            html_response(page.status(), layout(&title, menu(), "", &html! {}, &content))
+        }
+        None => page,
+    }
 }
 
 /// The sign-in link or sign-out button.
@@ -223,7 +290,7 @@ fn account_menu(context: &PageContext<'_>) -> Markup {
     } }
 }
 
-fn layout(title: &str, active_path: &str, who: &Markup, content: &Markup) -> Markup {
+fn layout(title: &str, menu: Menu, active_path: &str, who: &Markup, content: &Markup) -> Markup {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -240,7 +307,7 @@ fn layout(title: &str, active_path: &str, who: &Markup, content: &Markup) -> Mar
                 a.skip href="#content" { "Skip to content" }
                 header {
                     a.mark href=(ROOT) { img src="/console/icon.svg" alt="" width="22" height="22"; "Rollcall" }
-                    nav aria-label="Pages" { @for (path, name) in MENU {
+                    nav aria-label="Pages" { @for (path, name) in menu.pages() {
                         a href=(path) aria-current=[(path == active_path).then_some("page")] { (name) }
                     } }
                     div.who { span #state role="status" {} (who) }

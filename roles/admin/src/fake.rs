@@ -573,7 +573,7 @@ impl AdminNode for Rc<FakeNode> {
     }
 
     fn recover(&self) -> Pending<Result<RecoveryPoint, String>> {
-        unreachable!("the fake node is not in a cluster")
+        Box::pin(std::future::ready(Err("the fake node is not in a cluster".to_owned())))
     }
 
     fn write_config(&self, write: ConfigWrite) -> Pending<Result<ProposalOutcome, ProposalError>> {

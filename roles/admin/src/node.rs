@@ -31,7 +31,7 @@ use rollcall_protocol::support::listing_memory::ListingMemory;
 use rollcall_raft::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
 
 use super::late_peers::LatePeers;
-use super::peer_query::{AdminPeerQuery, PeerError};
+use super::peer_query::{AdminPeerQuery, PeerError, ServiceScope};
 
 /// A boxed future. It borrows nothing, so a response can be produced while it is being sent.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T>>>;
@@ -40,6 +40,17 @@ pub type Pending<T> = Pin<Box<dyn Future<Output = T>>>;
 pub trait AdminNode: 'static {
     /// The node's current status. Cheap to call.
     fn facts(&self) -> NodeFacts;
+
+    /// The services to which this view of the node is limited. Queries to cores and peers obey it by
+    /// themselves; code that reads services from [`Self::meta`] or from files must apply it.
+    fn scope(&self) -> Option<&Arc<ServiceScope>> {
+        None
+    }
+
+    /// The node behind a limited view, for work that has its own permission check.
+    fn unscoped(&self) -> Option<&Rc<dyn AdminNode>> {
+        None
+    }
 
     /// All addresses of the network interface that has `ip`.
     fn interface_addresses(&self, ip: IpAddr) -> Vec<IpAddr>;

@@ -6,8 +6,10 @@
 
 mod catalog;
 mod scan;
+mod scope;
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 use rollcall_cluster::history::HistoryFilter;
 use rollcall_core::gateway::config_store::ListenSelection;
@@ -24,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use catalog::{CatalogPeerQuery, PageRequest, ScanFilter};
 pub(super) use scan::{RowFilter, ScanPosition, ScanRequest, ScanTable};
+pub(super) use scope::{ScopedQuery, ServiceScope};
 
 /// A query that a node sends to a peer on behalf of a caller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -48,6 +51,8 @@ pub enum AdminPeerQuery {
     Catalog(CatalogPeerQuery),
     /// A query about the history of changes.
     History(HistoryQuery),
+    /// A query for a key without an admin role. Since link protocol 13.
+    Scoped(Arc<ServiceScope>, ScopedQuery),
 }
 
 impl AdminPeerQuery {
@@ -55,9 +60,11 @@ impl AdminPeerQuery {
     pub fn is_unknown_to(&self, protocol: u8) -> bool {
         const CUT_OFFS_PROTOCOL: u8 = 10;
         const LISTENS_PROTOCOL: u8 = 13;
+        const SCOPES_PROTOCOL: u8 = 13;
         match self {
             Self::Console(Survey::CutOffs(_)) => protocol < CUT_OFFS_PROTOCOL,
             Self::Console(Survey::Listens(_)) => protocol < LISTENS_PROTOCOL,
+            Self::Scoped(..) => protocol < SCOPES_PROTOCOL,
             _ => false,
         }
     }

@@ -4,4 +4,5 @@ pub(crate) mod copies;
 pub(crate) mod gather;
 pub(crate) mod peers;
 pub(crate) mod scan;
+pub(crate) mod scoped;
 pub(crate) mod survey;

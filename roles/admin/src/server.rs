@@ -7,6 +7,7 @@ mod sign_in;
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::{fmt, io};
 
 use hyper::Method;
@@ -28,13 +29,16 @@ use super::api::{self, ApiCall};
 use super::auth;
 use super::auth::access::{self, AdminGrant};
 use super::auth::audit::AuditLog;
-use super::auth::route_policy::RoutePolicy;
+use super::auth::config_store_rights::READ_DENIED;
+use super::auth::route_policy::{ConfigUse, RoutePolicy};
 use super::auth::tickets::Tickets;
-use super::console::{self, RecentHistory};
+use super::console::{self, Menu, RecentHistory};
 use super::metrics::{self, ResponseCounts};
 use super::node::{AdminNode, NodePhase};
+use crate::config_store;
 use crate::operations::history;
 use crate::queries::gather;
+use crate::queries::scoped::ScopedNode;
 use routes::RouteMatch;
 
 /// The state shared by all admin ports of a node.
@@ -165,6 +169,8 @@ impl AdminServer {
             };
         let caller = route.policy.is_change.then(|| format!("{grant} from {}", request.peer.ip()));
         let call = ApiCall {
+            node: self.node_for(route.policy, &grant),
+            member: grant.member.take(),
             port: role,
             access: Rc::clone(&self.access),
             capture,
@@ -185,6 +191,8 @@ impl AdminServer {
             Err(ApiError::Unavailable {
                 why: "this node is starting and waiting for its cluster; see /api/cluster".into(),
             })
+        } else if names_hidden_entry(route.policy, &call) {
+            Err(READ_DENIED)
         } else {
             let handler = (route.handler)(self, &call);
             history::attributed(&*self.node, route.path, route.removal_cause, &call.caller, handler)
@@ -199,11 +207,22 @@ impl AdminServer {
         if let Err(error) = &outcome {
             self.refuse(Protocol::Admin, call.request.peer, error);
         }
-        match (console::is_console_path(route.path), route.policy.is_change) {
+        let response = match (console::is_console_path(route.path), route.policy.is_change) {
             (true, true) => console::result_page(outcome, &call.params),
             (true, false) => outcome.unwrap_or_else(|error| console::error_page(&error)),
             (false, _) => outcome.unwrap_or_else(ApiError::into_response),
+        };
+        console::with_menu(response, || menu(&call))
+    }
+
+    /// The node that a route's handler gets.
+    fn node_for(&self, route: RoutePolicy, grant: &AdminGrant) -> Rc<dyn AdminNode> {
+        let node = Rc::clone(&self.node);
+        if grant.sees_all() || !route.members.is_scoped() {
+            return node;
         }
+        let scope = grant.member.as_ref().map(|it| Arc::clone(&it.services));
+        ScopedNode::wrap(node, scope.unwrap_or_default())
     }
 
     /// Counts and logs a request that was not admitted.
@@ -265,6 +284,22 @@ impl AdminServer {
     }
 }
 
+/// The pages of the console's menu whose routes admit the caller.
+fn menu(call: &ApiCall) -> Menu {
+    let may_open = |path: &str| {
+        let found = routes::find(call.port, &Method::GET, path);
+        found.is_ok_and(|it| call.may_open(it.route.policy))
+    };
+    Menu::new(may_open, call.configs.lists_all)
+}
+
+/// Whether a page is asked for a config entry that the caller may not list, whether or not it exists.
+fn names_hidden_entry(route: RoutePolicy, call: &ApiCall) -> bool {
+    route.configs == Some(ConfigUse::Show)
+        && config_store::key_in(&*call.node, &call.params)
+            .is_ok_and(|it| !call.configs.may_list(&it))
+}
+
 impl fmt::Debug for AdminServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Admin").field("access", &self.access).finish_non_exhaustive()
@@ -312,7 +347,7 @@ impl HttpService for AdminPort {
             let response = if head.method == Method::OPTIONS {
                 error.into_options()
             } else if console::is_console_path(head.uri.path()) {
-                console::rejection(&error, head)
+                console::rejection(&error, head, admin.signed_in(head).is_some())
             } else if matches!(error, ApiError::NotFound { .. } | ApiError::MethodNotAllowed { .. })
             {
                 admin.with_port_hint(error.into_response())

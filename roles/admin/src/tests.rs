@@ -9,6 +9,7 @@ mod discovery;
 mod editor;
 mod health;
 mod import;
+mod members;
 mod meta;
 mod nacos;
 mod peers;

@@ -90,6 +90,8 @@ impl CommandClient {
     pub fn show(&self, service: &ServiceName, json: bool) -> Result<Output, StatusError> {
         let asked = service.id();
         let (mut ids, mut silent) = (vec![asked.clone()], Vec::new());
+        // Whether `asked` has defaults that the user has not named, and that no listed service has.
+        let mut is_guess = false;
         if service.group.is_empty() || service.instance_id().is_empty() {
             let filters = [
                 ("service", &*service.service),
@@ -99,15 +101,28 @@ impl CommandClient {
             let list: ServiceList =
                 self.request_json("GET", &path_with("/api/services", &filters), "")?;
             ids.extend(list.services.iter().map(ServiceEntry::id).filter(|id| *id != asked));
+            is_guess = list.services.iter().all(|it| it.id() != asked);
             silent = list.silent;
         }
-        let mut rows = RegistrationRows::default();
+        let (mut rows, mut denied) = (RegistrationRows::default(), Vec::new());
         for id in &ids {
             let path = format!("/digest/all/data/query?dataInfoId={}", escaped(&id.to_string()));
             let [name, instance_id, group] =
                 [id.data_id(), id.instance_id(), id.group()].map(escaped);
             let subscribers = format!("service={name}&instanceId={instance_id}&group={group}");
-            rows.add(self, digest::fetch(self, &path)?, &subscribers);
+            let response = self.send("GET", &path, "")?;
+            let is_denied = response.status == 403;
+            match response.accept(self, &path) {
+                Err(_) if is_denied && is_guess && *id == asked => {}
+                Err(refusal) if is_denied => denied.push((id, refusal)),
+                body => rows.add(self, digest::parse(self, &body?)?, &subscribers),
+            }
+        }
+        for (id, refusal) in denied {
+            if rows.is_empty() {
+                return Err(refusal);
+            }
+            warn(&format!("the service{} is left out: {refusal}", ScopedName::from(id).scope()));
         }
         warn_of_silent(&silent);
         if rows.is_empty() {

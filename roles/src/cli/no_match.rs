@@ -77,7 +77,7 @@ impl CommandClient {
         entries.map(|it| ScopedName::entry(&it.data_id, &it.namespace, &it.group)).collect()
     }
 
-    /// The services with a provider at `address`, or anywhere if it is empty. Needs an admin role.
+    /// The services with a provider at `address`, or anywhere if it is empty.
     fn provided_at(&self, address: &str) -> Option<Vec<ScopedName>> {
         let list: ServiceList =
             self.listing(&format!("/api/services?address={}", escaped(address)))?;

@@ -143,6 +143,11 @@ impl HistoryFilter {
         Some(DataInfoId::new(self.service.as_ref()?, instance_id, group))
     }
 
+    /// The service, if the filter sets all its parts.
+    pub fn exact_service(&self) -> Option<DataInfoId> {
+        self.service_id().filter(|_| self.group.is_some() && self.instance_id.is_some())
+    }
+
     /// Whether the filter selects a service and an application, given as far as a record holds them.
     pub(super) fn selects_names(&self, service: [&[u8]; 3], app: &[u8]) -> bool {
         let wanted = [&self.service, &self.instance_id, &self.group];

@@ -2,6 +2,8 @@
 //! nodes.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -21,10 +23,17 @@ pub struct HistoryPage {
     pub is_truncated: bool,
 }
 
+/// Limits a search to the services that its caller may see.
+pub trait ServiceSelector: Debug + Send + Sync {
+    /// Whether it selects the service with this name, instance id and group.
+    fn selects(&self, names: [&str; 3]) -> bool;
+}
+
 /// A search in progress. Its memory is bounded by the filter's limit, in whatever order it reads.
 #[derive(Debug)]
 pub struct Search {
     filter: HistoryFilter,
+    services: Option<Arc<dyn ServiceSelector>>,
     page: HistoryPage,
 }
 
@@ -33,7 +42,13 @@ impl Search {
     pub fn new(mut filter: HistoryFilter) -> Self {
         filter.limit = filter.limit.clamp(1, limits::HISTORY_ROWS_MAX);
         let page = HistoryPage::default();
-        Self { filter, page }
+        Self { filter, services: None, page }
+    }
+
+    /// Passes over all other services, so that their entries do not count toward the limit.
+    #[must_use]
+    pub fn within(self, services: Arc<dyn ServiceSelector>) -> Self {
+        Self { services: Some(services), ..self }
     }
 
     /// Nothing older than this can be in the result any more.
@@ -47,6 +62,7 @@ impl Search {
             let filter = &self.filter;
             if !self.is_in_time(record.at_ms())
                 || !filter.selects_names(record.service, record.app)
+                || !self.is_within(record.service)
                 || filter.address.as_ref().is_some_and(|it| !record.may_have_address(it))
             {
                 continue;
@@ -62,6 +78,10 @@ impl Search {
         if let Ok(Note::Override(entry)) = serde_json::from_slice(json)
             && self.is_in_time(entry.at_ms)
             && self.filter.selects(&entry.service, &entry.app)
+            && let service = &entry.service
+            && self.is_within(
+                [service.data_id(), service.instance_id(), service.group()].map(str::as_bytes),
+            )
         {
             self.add(*entry);
         }
@@ -71,6 +91,13 @@ impl Search {
     pub fn finish(mut self) -> HistoryPage {
         self.page.keep_newest(self.filter.limit);
         self.page
+    }
+
+    fn is_within(&self, service: [&[u8]; 3]) -> bool {
+        self.services.as_ref().is_none_or(|it| match service.map(str::from_utf8) {
+            [Ok(name), Ok(instance_id), Ok(group)] => it.selects([name, instance_id, group]),
+            _ => false,
+        })
     }
 
     fn is_in_time(&self, at_ms: u64) -> bool {

@@ -1,6 +1,7 @@
 //! Lists the instances of a service, and sets, lifts and lists their overrides.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use rollcall_base::admin_api::instances::{InstanceOverride, OverrideList};
 use rollcall_base::http::instances::{instances_response, parse_override_change};
@@ -9,14 +10,21 @@ use rollcall_base::http::reply::{self, ApiError, ChangedService};
 use rollcall_core::gateway::{Caller, Protocol};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::MetaState;
-use rollcall_meta_core::overrides::{Override, OverrideChange, all_overrides};
+use rollcall_meta_core::auth::AdminRole;
+use rollcall_meta_core::overrides::{Author, Override, OverrideChange, all_overrides};
 use rollcall_protocol::instance_text::InstanceAddress;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::refusal::RefusalKind;
 
 use super::ApiCall;
+use crate::auth::member::{PUBLISH_DENIED, check_addresses};
 use crate::node::AdminNode;
 use crate::operations::overrides;
+use crate::peer_query::ServiceScope;
+
+const NOT_OWN: ApiError = ApiError::Forbidden {
+    why: "permission denied: only an operator can change an instance that another access key has registered, pin an override, or change a pinned one",
+};
 
 /// What to do with the override of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,13 +52,20 @@ pub(crate) fn address(params: &Params) -> Result<InstanceAddress, ApiError> {
 
 /// `GET /api/instances?service=&group=&instanceId=`: all instances, including disabled ones.
 pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
-    let instances = overrides::instances_of(node, &service(&call.params)?, None).await?;
+    let service = service(&call.params)?;
+    check_addresses(node, &service)?;
+    let instances = overrides::instances_of(node, &service, None).await?;
     Ok(instances_response(&instances))
 }
 
-/// All overrides, by service name and address.
-pub(crate) fn sorted_overrides(meta: &MetaState) -> Vec<(DataInfoId, InstanceAddress, Override)> {
-    let mut all: Vec<_> = all_overrides(meta).collect();
+/// All overrides in a scope, by service name and address.
+pub(crate) fn sorted_overrides(
+    meta: &MetaState,
+    scope: Option<&Arc<ServiceScope>>,
+) -> Vec<(DataInfoId, InstanceAddress, Override)> {
+    let visible =
+        all_overrides(meta).filter(|(id, ..)| scope.is_none_or(|it| it.sees_addresses(id)));
+    let mut all: Vec<_> = visible.collect();
     all.sort_by_cached_key(|(service, address, _)| (service.to_string(), address.clone()));
     all
 }
@@ -64,7 +79,7 @@ pub(crate) async fn list_overrides(
     let named = params.raw("service").map(|_| service(params)).transpose()?;
     let (instance_id, group) = (params.instance_id()?, params.group()?);
     let mut rows = Vec::new();
-    for (service, address, stored) in sorted_overrides(&node.meta()) {
+    for (service, address, stored) in sorted_overrides(&node.meta(), node.scope()) {
         let is_in_scope = ["", service.instance_id()].contains(&instance_id)
             && ["", service.group()].contains(&group);
         if !named.as_ref().map_or(is_in_scope, |it| *it == service) {
@@ -79,7 +94,14 @@ pub(crate) async fn list_overrides(
             weight: entry.edits.weight,
             metadata: entry.edits.metadata.clone(),
             pinned: entry.is_pinned,
-            author: entry.author.to_string(),
+            author: match &entry.author {
+                Author::Key { name, .. }
+                    if node.scope().is_some() && **name != *call.credential =>
+                {
+                    "another key".to_owned()
+                }
+                author => author.to_string(),
+            },
         }));
     }
     Ok(reply::json(&OverrideList { overrides: rows }))
@@ -101,18 +123,34 @@ pub(crate) async fn change(
         }
         OverrideAction::Lift => OverrideChange { lift: true, ..OverrideChange::default() },
     };
-    let operator =
-        Caller { is_operator: true, ..Caller::anonymous(call.request.peer, Protocol::Admin) };
-    let changed = overrides::change(node, &operator, &call.caller, &service, &address, &change);
+    let caller = caller(call, &service)?;
+    // A publisher may change an instance that it may not see.
+    let node = node.unscoped().unwrap_or(node);
+    let changed = overrides::change(node, &caller, &call.caller, &service, &address, &change);
     let mut response = match changed.await {
         Ok(_) => reply::success(),
         Err(refusal) if refusal.kind == RefusalKind::NotFound => {
             reply::refused(&format!("{address} of {service}: {refusal}"))
         }
+        Err(refusal) if refusal.kind == RefusalKind::Denied => return Err(NOT_OWN),
         Err(refusal) => return Err(refusal.into()),
     };
     response.extensions_mut().insert(ChangedService(service));
     Ok(response)
+}
+
+/// Who changes an instance: an operator, or a key that is checked as on the client ports.
+fn caller(call: &ApiCall, service: &DataInfoId) -> Result<Caller, ApiError> {
+    let peer = call.request.peer;
+    if call.admin_role >= AdminRole::Operate {
+        return Ok(Caller { is_operator: true, ..Caller::anonymous(peer, Protocol::Admin) });
+    }
+    let member = call.member.as_ref().filter(|it| it.services.may_publish(service));
+    let principal = member.ok_or(PUBLISH_DENIED)?.principal.clone();
+    overrides::check_client(&call.node.meta(), peer.ip()).map_err(|_| ApiError::Forbidden {
+        why: "permission denied: an operator has disabled publishing from your address",
+    })?;
+    Ok(Caller::new(Some(principal), peer, Protocol::Admin))
 }
 
 /// The change of a console form, which sets or removes one metadata entry at a time.

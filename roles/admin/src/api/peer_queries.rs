@@ -12,7 +12,10 @@ use super::session_nodes::{self, ClientServices};
 use super::{data, nacos, nodes, session, voter_list};
 use crate::node::AdminNode;
 use crate::operations::{catalog, dns_names, history, overrides};
-use crate::peer_query::{AdminPeerQuery, HistoryQuery, OperatorQuery, Survey};
+use crate::peer_query::{
+    AdminPeerQuery, CatalogPeerQuery, HistoryQuery, OperatorQuery, ScopedQuery, Survey,
+};
+use crate::queries::scoped::ScopedNode;
 use crate::queries::survey;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,7 +23,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for another node's answer.
 pub fn timeout(query: &AdminPeerQuery) -> Duration {
     match query {
-        AdminPeerQuery::History(HistoryQuery::Search(_)) => {
+        AdminPeerQuery::History(HistoryQuery::Search(_))
+        | AdminPeerQuery::Scoped(_, ScopedQuery::History(_)) => {
             TIMEOUT + limits::history_query_timeout(limits::HISTORY_BYTES_MAX)
         }
         AdminPeerQuery::Console(Survey::Pressure) => limits::PRESSURE_QUERY_TIMEOUT,
@@ -44,6 +48,9 @@ pub async fn answer(node: Rc<dyn AdminNode>, query: AdminPeerQuery) -> Option<Ve
         AdminPeerQuery::Balance(query) => return nacos::moves::answer(&*node, query).await,
         AdminPeerQuery::Catalog(query) => return catalog::answer_peer(&*node, query).await,
         AdminPeerQuery::History(query) => return history::answer(&*node, query).await,
+        AdminPeerQuery::Scoped(scope, query) => {
+            return answer_scoped(&*ScopedNode::wrap(node, scope), query).await;
+        }
         AdminPeerQuery::Services(_) => return None,
         AdminPeerQuery::Named(sought) => {
             let found = dns_names::resolve_local(&*node, &sought).await.ok()?;
@@ -53,6 +60,19 @@ pub async fn answer(node: Rc<dyn AdminNode>, query: AdminPeerQuery) -> Option<Ve
     let body = Limited::new(response.ok()?.into_body(), limits::HTTP_DIGEST_BYTES_MAX);
     let collected = body.collect().await.ok()?;
     Some(collected.to_bytes().to_vec())
+}
+
+async fn answer_scoped(node: &dyn AdminNode, query: ScopedQuery) -> Option<Vec<u8>> {
+    match query {
+        ScopedQuery::Scan(request) => survey::answer(node, &Survey::Scan(request)).await,
+        ScopedQuery::Page(request) => {
+            catalog::answer_peer(node, CatalogPeerQuery::Page(request)).await
+        }
+        ScopedQuery::History(filter) => history::answer(node, HistoryQuery::Search(filter)).await,
+        ScopedQuery::Subscribers(filter) => {
+            history::answer(node, HistoryQuery::Subscribers(filter)).await
+        }
+    }
 }
 
 async fn answer_operator(node: &dyn AdminNode, query: OperatorQuery) -> Option<Vec<u8>> {

@@ -24,6 +24,7 @@ use serde_json::Value;
 use super::rows::RowResponse;
 use super::session_nodes::Reach;
 use super::{ApiCall, discovery, format, json as shape, nodes};
+use crate::auth::member::check_addresses;
 use crate::node::{AdminNode, QueryError, label};
 use crate::operations::overrides;
 use crate::peer_query::RegistrationKinds;
@@ -109,6 +110,7 @@ pub(crate) async fn by_data_info_id(
 ) -> Result<HttpResponse, ApiError> {
     let kinds = RegistrationKinds::parse(&call.capture)?;
     let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
+    check_addresses(&**node, &id)?;
     let (mut style, mut remote) = (DigestStyle::of(&**node, call), Vec::new());
     if kinds.publishers {
         let rows = persistent_rows(&**node, &id).await?;

@@ -22,6 +22,7 @@ use rollcall_meta_core::auth::{
 use rollcall_protocol::nacos::credentials::is_issued_token;
 
 use super::config_store_rights::{ConfigRights, READ_DENIED, WRITE_DENIED};
+use super::member::Member;
 use super::route_policy::RoutePolicy;
 
 /// How a request was authenticated, and the admin role that this grants.
@@ -31,6 +32,8 @@ pub(crate) struct AdminGrant {
     pub(crate) admin_role: AdminRole,
     /// Empty unless the route uses config entries.
     pub(crate) configs: ConfigRights,
+    /// The permissions of the caller's key, if it has one.
+    pub(crate) member: Option<Member>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +54,7 @@ enum AuthMethod {
 
 impl AuthMethod {
     fn with(self, admin_role: AdminRole) -> AdminGrant {
-        AdminGrant { method: self, admin_role, configs: ConfigRights::default() }
+        AdminGrant { method: self, admin_role, configs: ConfigRights::default(), member: None }
     }
 }
 
@@ -63,6 +66,20 @@ impl AdminGrant {
             AuthMethod::Token => "admin token",
             AuthMethod::Anonymous | AuthMethod::Loopback | AuthMethod::Open => "",
         }
+    }
+
+    /// Whether the caller may see every service, and the name of every config entry.
+    pub(crate) fn sees_all(&self) -> bool {
+        self.configs.lists_all
+    }
+
+    fn with_member(self, meta_state: &MetaState) -> Self {
+        let member = match &self.method {
+            AuthMethod::Key(name) => Member::find(name, false, meta_state),
+            AuthMethod::Certificate(name) => Member::find(name, true, meta_state),
+            _ => None,
+        };
+        Self { member, ..self }
     }
 
     fn config_rights(&self, meta_state: &MetaState) -> ConfigRights {
@@ -133,19 +150,24 @@ pub(crate) fn check(
     let needs = route.required_role;
     let is_anonymous = matches!(credentials, CredentialCheck::Missing) && !lacks_tls;
     let granted = grant(policy, credentials, &head.headers, peer);
+    let granted = granted.map(|it| it.with_member(meta_state));
     let mut configs = match (route.configs.is_some(), &granted) {
         (true, Ok(grant)) => grant.config_rights(meta_state),
         (true, Err(_)) if is_anonymous => anonymous_rights(policy, head, peer, meta_state),
         _ => ConfigRights::default(),
     };
     let permission = route.config_permission();
-    let has_permission = permission.is_some_and(|it| configs.has_any(it));
+    let member = granted.as_ref().ok().and_then(|it| it.member.as_ref());
+    let has_permission = match permission {
+        Some(permission) => configs.has_any(permission),
+        None => member.is_some_and(|it| route.members.admits(it)),
+    };
     let grant = match granted {
         Ok(grant) if grant.admin_role >= needs || has_permission => grant,
         _ if needs <= free || has_permission => AuthMethod::Anonymous.with(AdminRole::Nothing),
         Ok(_) if route.carries_configs() => return Err(WRITE_DENIED),
         Ok(_) if permission.is_some() => return Err(READ_DENIED),
-        Ok(_) => return Err(permission_denied(needs)),
+        Ok(_) => return Err(route.members.denial().unwrap_or(permission_denied(needs))),
         Err(error) => return Err(error),
     };
     configs.lists_all = grant.admin_role.max(free) >= AdminRole::Read;
@@ -189,7 +211,9 @@ fn authenticate(
         }
         let key = EffectiveKey::find(meta_state, &certificate.name)?;
         let uses_configs = !key.read_config.is_empty() || !key.write_config.is_empty();
-        let is_of_use = key.power() > AdminRole::Nothing || uses_configs;
+        // A provider's certificate must not cost a trusted address its role.
+        let is_member = key.has_permissions() && !policy.is_trusted(&head.headers, peer);
+        let is_of_use = key.power() > AdminRole::Nothing || uses_configs || is_member;
         is_of_use.then(|| CredentialCheck::Valid(by.with(key.power())))
     };
     let Some(given) = bearer(&head.headers) else {
@@ -351,6 +375,7 @@ mod tests {
 
     use super::*;
     use crate::Role;
+    use crate::auth::route_policy::MemberRule;
     use crate::server::routes::{self, Route};
 
     const FAR: &str = "10.0.0.9:5000";
@@ -603,9 +628,10 @@ mod tests {
             for (number, (admin_role, name, secret)) in keys.iter().enumerate() {
                 let may = *admin_role >= needs;
                 open_to[number] += usize::from(may);
+                let by_key = may || route.policy.members == MemberRule::AnyKey;
                 let bearer = ("authorization", &**secret);
                 let by_page = [("origin", "https://example.org")];
-                assert_eq!(allows(route, &[bearer], unknown), may, "{path} {name}");
+                assert_eq!(allows(route, &[bearer], unknown), by_key, "{path} {name}");
                 assert_eq!(allows(route, &[], [name, "client"]), may, "{path} {name}");
                 assert_eq!(allows(route, &by_page, [name, "client"]), is_open, "{path}");
             }

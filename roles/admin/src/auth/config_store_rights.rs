@@ -5,7 +5,7 @@
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{ANONYMOUS, EffectiveKey, Pattern, Permission};
-use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_meta_core::config_store::{ConfigKey, ConfigStore};
 
 const EVERYTHING: &str = "*";
 
@@ -57,6 +57,36 @@ impl ConfigRights {
 
     pub(crate) fn may_list(&self, key: &ConfigKey) -> bool {
         self.lists_all || self.may_read(key)
+    }
+
+    /// Whether a pattern can match an entry of a namespace.
+    pub(crate) fn reaches_namespace(&self, namespace: &str) -> bool {
+        self.read.iter().chain(&self.write).any(|it| it.reaches_namespace(namespace))
+    }
+
+    /// The number of entries of a namespace that the caller may list.
+    pub(crate) fn count_in(&self, store: &ConfigStore, namespace: &str) -> usize {
+        let reaching = self.read.iter().filter(|it| it.reaches_namespace(namespace));
+        let patterns: Vec<_> = reaching.cloned().collect();
+        let whole = [EVERYTHING, namespace, EVERYTHING];
+        if self.lists_all || patterns.iter().any(|it| it.covers_names(whole)) {
+            store.count_in(namespace)
+        } else if patterns.is_empty() {
+            0
+        } else {
+            store.iter_namespace(namespace).filter(|it| covers(&patterns, it.key())).count()
+        }
+    }
+
+    /// The namespaces in which the caller may list an entry, with the number of those entries.
+    pub(crate) fn namespaces<'a>(
+        &'a self,
+        store: &'a ConfigStore,
+    ) -> impl Iterator<Item = (&'a str, usize)> {
+        let counted = store.namespaces().map(move |(id, all)| {
+            (id, if self.lists_all { all } else { self.count_in(store, id) })
+        });
+        counted.filter(|(_, count)| *count > 0)
     }
 
     pub(crate) fn may_read(&self, key: &ConfigKey) -> bool {

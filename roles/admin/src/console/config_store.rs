@@ -62,9 +62,11 @@ pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> 
     };
     let meta_state = context.node.meta();
     let store = meta_state.configs();
-    let namespaces = store.namespaces().map(|(id, count)| (id, Some(count as u64)));
+    let namespaces: Vec<_> = context.configs.namespaces(store).collect();
+    let total: usize = namespaces.iter().map(|(_, count)| count).sum();
+    let namespaces = namespaces.into_iter().map(|(id, count)| (id, Some(count as u64)));
     Ok(html! {
-        h1 { (TITLE) " " span.soft { (figures::count(store.len() as u64)) } }
+        h1 { (TITLE) " " span.soft { (figures::count(total as u64)) } }
         @if context.value("done").is_some() { (batch::done_notice(context)) }
         (list_links(context, &search))
         (gray::in_progress(context))
@@ -84,7 +86,7 @@ pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> 
             p.soft { "Only the content that you may read is searched." }
         }
         @if found.entries.is_empty() {
-            p.none { @if store.is_empty() { "No config entries are stored." } @else { "No entry matches." } }
+            p.none { @if total == 0 && context.configs.lists_all { "No config entries are stored." } @else { "No entry matches." } }
         } @else { (table(context, &found)) }
         (parts::pagination(search.after.is_some(), page_after(""), found.next.as_deref().map(page_after)))
         @if !context.configs.has_any(Permission::WriteConfig) { (permission_notice(context, Permission::WriteConfig)) }
@@ -254,7 +256,7 @@ fn undo_advice(context: &PageContext<'_>) -> &'static str {
 fn form_response(context: &PageContext<'_>, status: StatusCode, content: &Markup) -> HttpResponse {
     // The address of a POST is no page to return to after signing in.
     let who = account_menu(&PageContext { page: paths::CONFIGS, ..*context });
-    html_response(status, layout(TITLE, paths::CONFIGS, &who, content))
+    html_response(status, layout(TITLE, context.user.menu, paths::CONFIGS, &who, content))
 }
 
 fn entry_count(count: usize) -> String {

@@ -14,6 +14,7 @@ use super::paging::List;
 use super::paths::{INSTANCE, LIFT, OFFLINE};
 use super::{PageContext, link, parts};
 use crate::api::instances as api;
+use crate::auth::member::check_addresses;
 use crate::operations::overrides::instances_of;
 
 pub(super) use table::section;
@@ -113,10 +114,10 @@ pub(crate) async fn offline_page(context: &PageContext<'_>) -> Result<Markup, Ap
         h1 { "Take instance offline?" }
         (target.heading())
         p { "Consumers stop calling it. It stays offline until you bring it online, it deregisters, or it has been gone for 60 s." }
-        @if context.user.may_operate {
+        @if context.may_change(service) {
             form method="post" action=(target.link(INSTANCE)) {
                 input type="hidden" name="enabled" value="false";
-                label.check { input type="checkbox" name="pinned" value="true"; "Pin: keep it offline even after it deregisters" }
+                @if context.user.may_operate { label.check { input type="checkbox" name="pinned" value="true"; "Pin: keep it offline even after it deregisters" } }
                 button.grave { "Take offline" }
                 a.button.quiet href=(list_link(service, context.params)) { "Cancel" }
             }
@@ -128,16 +129,51 @@ pub(crate) async fn offline_page(context: &PageContext<'_>) -> Result<Markup, Ap
 pub(crate) async fn edit_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let (service, address) = (&api::service(context.params)?, &api::address(context.params)?);
     let target = Target { context, service, address };
+    if let Err(denied) = check_addresses(context.node, service) {
+        let forms =
+            context.may_change(service).then(|| forms_without_state(&target)).ok_or(denied)?;
+        return Ok(html! { h1 { "Edit instance" } (target.heading()) (forms) });
+    }
     let instances = instances_of(context.node, service, Some(address)).await?;
     Ok(html! {
         h1 { "Edit instance" }
         (target.heading())
         @match instances.first() {
             None => { p.none { "No instance is registered at this address." } }
-            Some(_) if !context.user.may_operate => { (parts::read_only_notice(context)) }
+            Some(_) if !context.may_change(service) => { (parts::read_only_notice(context)) }
             Some(instance) => { (edit_forms(&target, instance)?) }
         }
     })
+}
+
+/// Asks for the instance to edit, in place of a list that the user may not see.
+pub(super) fn address_form(service: &DataInfoId) -> Markup {
+    html! {
+        p.soft { "To see the instances, subscribers and history, your access key needs a matching " code { "--subscribe" } "." }
+        form.search action=(INSTANCE) {
+            input type="hidden" name="service" value=(service.data_id());
+            input type="hidden" name="instanceId" value=(service.instance_id());
+            input type="hidden" name="group" value=(service.group());
+            label { span { "Address of your instance" } input name="address" placeholder="10.0.0.7:8080" required; }
+            button { "Edit…" }
+        }
+    }
+}
+
+/// The forms for a user who may change an instance, but not see it.
+fn forms_without_state(target: &Target<'_>) -> Markup {
+    let state = html! { div.controls {
+        (target.state_action(true)) (target.state_action(false)) (target.lift_button())
+    } };
+    html! { (parts::pane("State", None, &state)) (weight_pane(target, None)) }
+}
+
+fn weight_pane(target: &Target<'_>, weight: Option<f64>) -> Markup {
+    let form = html! { form.search method="post" action=(target.link(INSTANCE)) {
+        label { span { "Weight" } input type="number" name="weight" min="0" max="10000" step="any" required value=[weight]; }
+        button { "Set weight" }
+    } };
+    parts::pane("Share of calls", None, &form)
 }
 
 fn edit_forms(target: &Target<'_>, it: &EffectiveInstance) -> Result<Markup, ApiError> {
@@ -145,13 +181,11 @@ fn edit_forms(target: &Target<'_>, it: &EffectiveInstance) -> Result<Markup, Api
         span { (health_badge(it)) " " (state_badges(it)) }
         (target.state_action(it.instance.enabled))
         @if it.is_overridden {
-            @if it.is_pinned { (target.button("Unpin", "pinned", "false")) } @else { (target.button("Pin", "pinned", "true")) }
+            @if target.context.user.may_operate {
+                @if it.is_pinned { (target.button("Unpin", "pinned", "false")) } @else { (target.button("Pin", "pinned", "true")) }
+            }
             (target.lift_button())
         }
-    } };
-    let weight = html! { form.search method="post" action=(target.link(INSTANCE)) {
-        label { span { "Weight" } input type="number" name="weight" min="0" max="10000" step="any" required value=(it.instance.weight); }
-        button { "Set weight" }
     } };
     let metadata = &it.instance.metadata;
     let text = |(key, value): &(_, _)| format!("{key}={value}");
@@ -175,7 +209,7 @@ fn edit_forms(target: &Target<'_>, it: &EffectiveInstance) -> Result<Markup, Api
     };
     Ok(html! {
         (parts::pane("State", None, &state))
-        (parts::pane("Share of calls", None, &weight))
+        (weight_pane(target, Some(it.instance.weight)))
         (parts::pane("Metadata", Some(metadata.len()), &entries))
     })
 }
@@ -185,7 +219,7 @@ pub(super) fn overrides_pane(
     context: &PageContext<'_>,
     meta_state: &MetaState,
 ) -> Result<Markup, ApiError> {
-    let all = api::sorted_overrides(meta_state);
+    let all = api::sorted_overrides(meta_state, context.node.scope());
     let count = all.len();
     let text = |(service, address, _): &(DataInfoId, InstanceAddress, Override)| {
         format!("{service} {address}")

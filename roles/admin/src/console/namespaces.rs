@@ -29,7 +29,7 @@ impl Namespace {
             Self::OfConfig => id,
         };
         let settings = context.node.meta();
-        let stored = settings.value(&namespaces::id(id));
+        let stored = settings.value(&namespaces::id(id)).filter(|_| context.sees_namespace(id));
         let info = stored.and_then(|it| serde_json::from_str::<NamespaceInfo>(it).ok());
         match info.map(|it| it.name).filter(|it| !it.trim().is_empty()) {
             Some(name) if name == PUBLIC_NAMESPACE && name != id => format!("{name} · {id}"),
@@ -78,7 +78,8 @@ impl Namespace {
         let mut counts: BTreeMap<&str, _> = used;
         let is_alias = selected == PUBLIC_NAMESPACE && !counts.contains_key(selected);
         let selected = if is_alias { default } else { selected };
-        let created = namespaces::all(&settings).map(|(id, _)| id);
+        let created =
+            namespaces::all(&settings).map(|(id, _)| id).filter(|id| context.sees_namespace(id));
         for id in created.chain([default, selected]).filter(|id| !id.is_empty()) {
             counts.entry(id).or_default();
         }
@@ -100,12 +101,12 @@ impl Namespace {
 /// The options for a text field that takes the id of any namespace.
 pub(super) fn suggestions(context: &PageContext<'_>) -> Markup {
     let settings = context.node.meta();
-    let used = settings.configs().namespaces().filter(|_| context.configs.lists_all);
+    let used = context.configs.namespaces(settings.configs());
     let unnamed =
         used.filter(|(id, _)| *id != PUBLIC_NAMESPACE && !namespaces::is_created(&settings, id));
     html! {
         option value=(PUBLIC_NAMESPACE) {}
-        @for (id, info) in namespaces::all(&settings) { option value=(id) { (info.name) } }
+        @for (id, info) in namespaces::all(&settings).filter(|(id, _)| context.sees_namespace(id)) { option value=(id) { (info.name) } }
         @for (id, _) in unnamed.take(OPTIONS_MAX) { option value=(id) {} }
     }
 }

@@ -10,20 +10,23 @@ use rollcall_protocol::model::names::DataInfoId;
 use super::namespaces::Namespace;
 use super::paging::List;
 use super::{PageContext, figures, instances, link, parts, services, timeline};
+use crate::auth::member::check_addresses;
 use crate::queries::survey::service::{ClusterService, Registrant};
 
 /// `/console/service?id=&instances=&state=&offset=`.
 pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let id = data_info_id("id", context.value("id").ok_or(ApiError::missing("id"))?)?;
+    if let Err(denied) = check_addresses(context.node, &id) {
+        let form = context.may_change(&id).then(|| instances::address_form(&id)).ok_or(denied)?;
+        return Ok(html! { (heading(context, &id)) (form) });
+    }
     let mut whole = ClusterService::find(context.node, &id).await;
     let publishers = registrants(context, &PUBLISHERS, &mut whole).await?;
     let subscribers = registrants(context, &SUBSCRIBERS, &mut whole).await?;
     let history = timeline::recent(context, &id).await;
     let instances = instances::section(context, &id).await?;
     Ok(html! {
-        p.path { a href="/console/services" { "Services" } span.soft { " / " (Namespace::OfService.show(context, id.instance_id())) " / " (id.group()) } }
-        h1.name { (parts::name(id.data_id())) }
-        @if context.value("done").is_some() { (parts::done_notice(0)) }
+        (heading(context, &id))
         (parts::live(2, html! {
             (parts::unresponsive_notice(whole.unresponsive()))
             p.facts {
@@ -40,8 +43,20 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
     })
 }
 
-/// The names of the service's owner and replicas. Returns `None` on a standalone node.
+fn heading(context: &PageContext<'_>, id: &DataInfoId) -> Markup {
+    html! {
+        p.path { a href="/console/services" { "Services" } span.soft { " / " (Namespace::OfService.show(context, id.instance_id())) " / " (id.group()) } }
+        h1.name { (parts::name(id.data_id())) }
+        @if context.value("done").is_some() { (parts::done_notice(0)) }
+    }
+}
+
+/// The names of the service's owner and replicas. Returns `None` on a standalone node, and for a user
+/// without an admin role.
 fn holder_names(context: &PageContext<'_>, id: &DataInfoId) -> Option<String> {
+    if context.node.scope().is_some() {
+        return None;
+    }
     let (cluster, (_, row)) = (context.node.cluster()?, context.node.slot_of(id)?);
     let name = |holder| {
         let listed = cluster.nodes.iter().find(|it| it.id == holder);
@@ -137,7 +152,9 @@ fn row(
         th scope="row" { (first) }
         td { (second) }
         td { (registrant.zone.as_deref().unwrap_or_default()) }
-        td { a href=(link("/console/connections", &[("address", &address)])) { (address) } }
+        td { @if context.node.scope().is_some() { (address) } @else {
+            a href=(link("/console/connections", &[("address", &address)])) { (address) }
+        } }
         td.soft { (figures::ago(context.now_ms, since_ms)) }
         @if let Some(version) = version { td.acknowledged { (acknowledgement(context, registrant, version)) } }
     } }

@@ -38,7 +38,9 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
         (form(context, &search, &listing))
         (parts::unresponsive_notice(&silent))
         @if shown.is_empty() {
-            p.none { @if search.health.is_none() && filters.iter().all(|it| it.is_empty()) { "No services are registered." } @else { "No service matches." } }
+            p.none { @if search.health.is_some() || filters.iter().any(|it| !it.is_empty()) { "No service matches." }
+                @else if context.node.scope().is_some() { "No services that you may see are registered." }
+                @else { "No services are registered." } }
         } @else {
             (totals(&listing.totals))
             div.wide { table {

@@ -5,13 +5,15 @@
 mod notes;
 pub(crate) mod subscribers;
 
+use std::sync::Arc;
+
 use rollcall_base::admin_api::history::{ChangeHistory, InstanceChange};
 use rollcall_base::config::redaction::redact;
 use rollcall_base::http::history::parse_filter;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::http::time::utc;
-use rollcall_cluster::history::{HistoryEntry, HistoryFilter, HistoryPage};
+use rollcall_cluster::history::{self, HistoryEntry, HistoryFilter, HistoryPage};
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_protocol::model::names::Name;
@@ -43,18 +45,22 @@ pub(crate) async fn list(node: &dyn AdminNode, params: &Params) -> Result<HttpRe
     Ok(reply::typed(reply::JSON, history.to_json()))
 }
 
-/// The response for a client of `/v1`. It lacks what only operators may see: the connections of
-/// other clients, and who gave a command.
+/// The response for a client of `/v1`.
 pub async fn json_for_client(
     node: &dyn AdminNode,
     filter: HistoryFilter,
 ) -> Result<String, String> {
     let mut history = search(node, filter.clone()).await?;
-    history.page.entries.retain_mut(|entry| {
+    hide_callers(&mut history.page, &filter);
+    Ok(history.to_json())
+}
+
+/// Removes what needs an admin role: the connections of other clients, and who gave a command.
+fn hide_callers(page: &mut HistoryPage, filter: &HistoryFilter) {
+    page.entries.retain_mut(|entry| {
         (entry.client, entry.by, entry.detail) = (None, None, None);
         filter.selects_address(&entry.address, None)
     });
-    Ok(history.to_json())
 }
 
 /// Searches all nodes. Fails if none answers.
@@ -62,9 +68,8 @@ pub(crate) async fn search(
     node: &dyn AdminNode,
     filter: HistoryFilter,
 ) -> Result<ClusterHistory, String> {
-    let limit = filter.limit;
     let others = ask_all(node, |it| it.roles.data, Search(filter.clone()));
-    let results = SurveyResults::new(node, search_here(node, filter).await, others.await);
+    let results = SurveyResults::new(node, search_here(node, filter.clone()).await, others.await);
     if results.by_node.is_empty() {
         return Err(match node.facts().history {
             None => "the history is off; see [data] history_bytes_max".to_owned(),
@@ -72,7 +77,12 @@ pub(crate) async fn search(
         });
     }
     let pages = results.by_node.into_iter().map(|(_, page)| page);
-    let mut page = HistoryPage::merge(pages.collect(), limit);
+    let mut page = HistoryPage::merge(pages.collect(), filter.limit);
+    if let Some(scope) = node.scope() {
+        // A search for one service has no scope, and also finds names that differ beyond the length limit.
+        page.entries.retain(|it| scope.sees_addresses(&it.service));
+        hide_callers(&mut page, &filter);
+    }
     // The files may hold details that were stored unredacted.
     for entry in &mut page.entries {
         entry.detail = entry.detail.as_deref().map(redact);
@@ -111,8 +121,12 @@ pub(crate) async fn answer(node: &dyn AdminNode, query: HistoryQuery) -> Option<
 async fn search_here(node: &dyn AdminNode, filter: HistoryFilter) -> Option<HistoryPage> {
     let store = node.facts().history?;
     // A core hands over its history before it counts. The files are worth reading even if it cannot.
-    let _ = gather::counts(node).await;
-    store.search(filter, node.cluster().is_none()).await
+    let _ = gather::counts(node.unscoped().map_or(node, |it| &**it)).await;
+    let mut search = history::Search::new(filter);
+    if let Some(scope) = node.scope() {
+        search = search.within(Arc::clone(scope) as _);
+    }
+    store.search(search, node.cluster().is_none()).await
 }
 
 /// The name of an entry's node, or its id if no node remembers the name.

@@ -211,7 +211,8 @@ fn count_refusal(node: &dyn AdminNode, refusal: &Refusal) {
     }
 }
 
-fn check_client(settings: &MetaState, client: IpAddr) -> Result<(), Refusal> {
+/// Refuses a client that an operator has disabled.
+pub(crate) fn check_client(settings: &MetaState, client: IpAddr) -> Result<(), Refusal> {
     let side = RegistrationSide::Publisher;
     if settings.is_blacklisted(side, client) || settings.is_client_off(side, client, "") {
         let message = format!("an operator has disabled publishing from {client}");

@@ -33,7 +33,7 @@ where
 {
     fn boxed(self) -> BoxedHandler {
         Box::new(move |server, call| {
-            Box::pin(async move { self(I::of(server), call).await.into_result() })
+            Box::pin(async move { self(I::of(server, call), call).await.into_result() })
         })
     }
 }
@@ -57,24 +57,24 @@ pub(super) fn rendering<R: IntoResult<HttpResponse>>(
 
 /// The types that a handler can take as its first argument.
 pub(super) trait HandlerInput: 'static {
-    fn of(server: &AdminServer) -> &Self;
+    fn of<'a>(server: &'a AdminServer, call: &'a ApiCall) -> &'a Self;
 }
 
 impl HandlerInput for dyn AdminNode {
-    fn of(server: &AdminServer) -> &Self {
-        &*server.node
+    fn of<'a>(_: &'a AdminServer, call: &'a ApiCall) -> &'a Self {
+        &*call.node
     }
 }
 
 /// For a handler whose work outlives the call, such as a streamed response.
 impl HandlerInput for Rc<dyn AdminNode> {
-    fn of(server: &AdminServer) -> &Self {
-        &server.node
+    fn of<'a>(_: &'a AdminServer, call: &'a ApiCall) -> &'a Self {
+        &call.node
     }
 }
 
 impl HandlerInput for AdminServer {
-    fn of(server: &AdminServer) -> &Self {
+    fn of<'a>(server: &'a AdminServer, _: &'a ApiCall) -> &'a Self {
         server
     }
 }

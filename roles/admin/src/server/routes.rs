@@ -2,7 +2,8 @@
 //!
 //! To add a route, write its handler and add one line to a module below. The line starts with
 //! `get`, `post_query`, `vital`, `operate` or `administer`, which decides who may use the route and
-//! whether it is audited. The methods of `Route` state the exceptions.
+//! whether it is audited. The methods of `Draft` state the exceptions. A table takes the line only
+//! through `declare`, which gives it a rule for keys without the route's role.
 
 mod common;
 mod console;
@@ -20,7 +21,7 @@ use rollcall_meta_core::auth::AdminRole;
 use super::handler::{BoxedHandler, Handler};
 use crate::Role;
 use crate::api::{ApiCall, switches};
-use crate::auth::route_policy::{ConfigUse, RoutePolicy};
+use crate::auth::route_policy::{ConfigUse, MemberRule, RoutePolicy};
 use crate::node::AdminNode;
 
 /// An entry of the route table.
@@ -39,29 +40,39 @@ pub(crate) struct Route {
     pub(super) handler: BoxedHandler,
 }
 
+/// A route that has no [`MemberRule`] yet.
+struct Draft(Route);
+
+/// Completes routes that have the same rule.
+fn declare(members: MemberRule, drafts: impl IntoIterator<Item = Draft>) -> Vec<Route> {
+    let complete =
+        |Draft(route)| Route { policy: RoutePolicy { members, ..route.policy }, ..route };
+    drafts.into_iter().map(complete).collect()
+}
+
 /// A GET route that reads.
-fn get<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Route {
-    Route::new(Method::GET, path, RoutePolicy::READ, handler.boxed())
+fn get<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Draft {
+    Draft::new(Method::GET, path, RoutePolicy::READ, handler.boxed())
 }
 
 /// A POST route that reads, with its parameters in the body.
-fn post_query<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Route {
-    Route::new(Method::POST, path, RoutePolicy::READ, handler.boxed())
+fn post_query<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Draft {
+    Draft::new(Method::POST, path, RoutePolicy::READ, handler.boxed())
 }
 
 /// A GET route for clients and probes. It needs no credentials, and is served under overload.
-fn vital<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Route {
-    Route::new(Method::GET, path, RoutePolicy::VITAL, handler.boxed())
+fn vital<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Draft {
+    Draft::new(Method::GET, path, RoutePolicy::VITAL, handler.boxed())
 }
 
 /// A POST route for a change that requires the role `Operate`.
-fn operate<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Route {
-    Route::new(Method::POST, path, RoutePolicy::change(AdminRole::Operate), handler.boxed())
+fn operate<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Draft {
+    Draft::new(Method::POST, path, RoutePolicy::change(AdminRole::Operate), handler.boxed())
 }
 
 /// A POST route for a change that requires the role `Administer`.
-fn administer<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Route {
-    Route::new(Method::POST, path, RoutePolicy::change(AdminRole::Administer), handler.boxed())
+fn administer<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Draft {
+    Draft::new(Method::POST, path, RoutePolicy::change(AdminRole::Administer), handler.boxed())
 }
 
 /// The handler that turns these switches on or off.
@@ -69,9 +80,9 @@ fn set_switches(which: &'static [Switch], on: bool) -> impl Handler<dyn AdminNod
     async move |node: &dyn AdminNode, _: &ApiCall| switches::set(node, which, on).await
 }
 
-impl Route {
+impl Draft {
     fn new(method: Method, path: &'static str, policy: RoutePolicy, handler: BoxedHandler) -> Self {
-        Self {
+        Self(Route {
             method,
             path,
             policy,
@@ -80,47 +91,47 @@ impl Route {
             accepts_large_body: false,
             removal_cause: None,
             handler,
-        }
+        })
     }
 
     fn method(self, method: Method) -> Self {
-        Self { method, ..self }
+        Self(Route { method, ..self.0 })
     }
 
     /// Sets a content type other than JSON.
     fn produces(self, produces: Produces) -> Self {
-        Self { produces, ..self }
+        Self(Route { produces, ..self.0 })
     }
 
     /// Serves the route also while the node is starting.
     fn while_starting(self) -> Self {
-        Self { needs_cores: false, ..self }
+        Self(Route { needs_cores: false, ..self.0 })
     }
 
     fn with_large_body(self) -> Self {
-        Self { accepts_large_body: true, ..self }
+        Self(Route { accepts_large_body: true, ..self.0 })
     }
 
     /// Marks a change that can remove publishers, so that the history names its caller.
     fn removes(self, cause: Cause) -> Self {
-        Self { removal_cause: Some(cause), ..self }
+        Self(Route { removal_cause: Some(cause), ..self.0 })
     }
 
     fn requires(mut self, role: AdminRole) -> Self {
-        self.policy.required_role = role;
+        self.0.policy.required_role = role;
         self
     }
 
     /// Keeps the request's body out of the audit log.
     fn with_secrets(mut self) -> Self {
-        self.policy.carries_secrets = true;
+        self.0.policy.carries_secrets = true;
         self
     }
 
     /// Marks a route that uses config entries.
     fn configs(mut self, usage: ConfigUse) -> Self {
-        self.policy.configs = Some(usage);
-        self.accepts_large_body |= self.policy.carries_configs();
+        self.0.policy.configs = Some(usage);
+        self.0.accepts_large_body |= self.0.policy.carries_configs();
         self
     }
 }
@@ -140,7 +151,13 @@ pub(crate) fn table(role: Role) -> &'static [Route] {
 
 /// Appends the routes that all ports have to a port's own.
 fn with_shared(own: impl IntoIterator<Item = Vec<Route>>) -> Vec<Route> {
-    let shared = [common::cluster(), common::services(), common::settings(), console::routes()];
+    let shared = [
+        common::cluster(),
+        common::services(),
+        common::settings(),
+        common::configs(),
+        console::routes(),
+    ];
     own.into_iter().chain(shared).flatten().collect()
 }
 

@@ -6,7 +6,7 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_io::http::{HttpResponse, RequestHead};
 use rollcall_meta_core::auth::{AccessKey, AdminRole};
 
-use super::AdminServer;
+use super::{AdminServer, menu};
 use crate::api::ApiCall;
 use crate::auth::access;
 use crate::auth::form_origin::FormOrigin;
@@ -25,13 +25,15 @@ impl AdminServer {
     /// Collects the inputs for rendering a console page.
     pub(super) fn page_context<'a>(&'a self, call: &'a ApiCall) -> PageContext<'a> {
         let user = ConsoleUser {
+            menu: menu(call),
             is_signed_in: self.signed_in(&call.request.head).is_some(),
             may_operate: call.admin_role >= AdminRole::Operate,
             can_sign_in: self.access.token.is_some() || AccessKey::any_exists(&self.node.meta()),
         };
         let address = call.request.head.uri.path_and_query();
         PageContext {
-            node: &*self.node,
+            node: &*call.node,
+            member: call.member.as_ref(),
             params: &call.params,
             page: address.map_or("", |address| address.as_str()),
             history: &self.history,
@@ -80,12 +82,13 @@ impl AdminServer {
         Ok(response)
     }
 
-    /// Checks that the secret allows viewing the console. An access key may allow only publishing.
+    /// Checks that the secret allows viewing the console. An access key may have no permission.
     fn check_may_view(&self, call: &ApiCall, secret: &str) -> Result<(), ApiError> {
         let (head, peer) = (&call.request.head, call.request.peer);
         let invalid = ApiError::Unauthorized { why: INVALID_SECRET };
         let head = with_bearer(head, secret).ok_or(invalid)?;
-        access::check(&self.access, RoutePolicy::READ, &head, peer, &self.node.meta()).map(drop)
+        access::check(&self.access, RoutePolicy::START_PAGE, &head, peer, &self.node.meta())
+            .map(drop)
     }
 }
 

@@ -12,9 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
-use rollcall_cluster::history::{
-    Block, BlockPool, HistoryFilter, HistoryPage, Note, Search, Series, entries_in,
-};
+use rollcall_cluster::history::{Block, BlockPool, HistoryPage, Note, Search, Series, entries_in};
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_protocol::model::names::NodeId;
@@ -119,23 +117,23 @@ impl HistoryStore {
 
     /// Searches the files, after what is queued is written. Returns `None` if too many searches
     /// wait, or after a timeout.
-    pub async fn search(&self, filter: HistoryFilter, is_standalone: bool) -> Option<HistoryPage> {
+    pub async fn search(&self, search: Search, is_standalone: bool) -> Option<HistoryPage> {
         let one_more = |count: usize| (count < limits::HISTORY_QUERIES_MAX).then_some(count + 1);
         let searches = &self.shared.searches;
         searches.fetch_update(Relaxed, Relaxed, one_more).ok()?;
         let permit = SearchPermit(self.clone());
-        let search = rt::on_thread(move || permit.search(filter, is_standalone));
+        let search = rt::on_thread(move || permit.search(search, is_standalone));
         rt::timeout(self.shared.search_timeout, search).await??
     }
 }
 
 impl SearchPermit {
-    fn search(self, filter: HistoryFilter, is_standalone: bool) -> Option<HistoryPage> {
+    fn search(self, search: Search, is_standalone: bool) -> Option<HistoryPage> {
         let deadline = Instant::now() + self.0.shared.search_timeout;
         self.0.wait_until_written();
         let shared = &self.0.shared;
         let _alone = shared.search_lock.lock();
-        let mut page = shared.search(filter, deadline)?;
+        let mut page = shared.search(search, deadline)?;
         let names = shared.names();
         for entry in &mut page.entries {
             entry.node = entry.node.or(is_standalone.then_some(shared.standalone));
@@ -169,8 +167,7 @@ impl SharedHistory {
     }
 
     /// Gives up at the deadline, so that a search that nobody awaits does not delay the next ones.
-    fn search(&self, filter: HistoryFilter, deadline: Instant) -> Option<HistoryPage> {
-        let mut search = Search::new(filter);
+    fn search(&self, mut search: Search, deadline: Instant) -> Option<HistoryPage> {
         for series in files::ALL_SERIES {
             for file in files::list(&self.directory, series).iter().rev() {
                 if Instant::now() >= deadline {

@@ -64,8 +64,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall history",
-        details: "Prints the changes of the whole cluster, oldest first, with times in UTC. It needs the admin role `read`.\n\
-                  For one service, a key that may subscribe to it is enough. To see which version each subscriber has\n\
+        details: "Prints the changes of the whole cluster, oldest first, with times in UTC. A key without an admin role\n\
+                  gets those of the services that it may subscribe to. To see which version each subscriber has\n\
                   acknowledged, use `rollcall show`.",
         examples: &[
             "rollcall history com.example.Echo --since 2h",
@@ -575,7 +575,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     HelpTopic {
         path: "rollcall list",
         details: "A service outside the default or given group and namespace is followed by the flags that select it.\n\
-                  Without the admin role `read`, only one group of the default namespace is listed.",
+                  A key without an admin role lists the services that it may publish or subscribe to.",
         examples: &["rollcall list", "rollcall list --address 10.0.0.7 --json"],
     },
     HelpTopic {

@@ -61,9 +61,9 @@ struct PublishedString {
     object: String,
 }
 
-/// The publishers, subscribers and watchers at a path, in that order.
-pub(super) fn fetch(client: &CommandClient, path: &str) -> Result<Vec<Registration>, StatusError> {
-    let lists: BTreeMap<ListKey, Vec<ParsedRegistration>> = client.request_json("GET", path, "")?;
+/// The publishers, subscribers and watchers in a digest, in that order.
+pub(super) fn parse(client: &CommandClient, body: &str) -> Result<Vec<Registration>, StatusError> {
+    let lists: BTreeMap<ListKey, Vec<ParsedRegistration>> = client.parse(body)?;
     let rows = lists.into_iter();
     let rows = rows.flat_map(|(key, rows)| rows.into_iter().map(move |row| convert(key, row)));
     Ok(rows.collect())

@@ -44,7 +44,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
     let SelectedExport { selection, entries, warnings } = select(context).await?;
     let ExportSelection { namespace, group, .. } = &selection;
     let store = context.node.meta().configs().clone();
-    let used = store.namespaces().map(|(id, count)| (id, Some(count as u64)));
+    let used = context.configs.namespaces(&store).map(|(id, count)| (id, Some(count as u64)));
     Ok(html! {
         (heading(HEADING))
         p { "An export is a zip file of one namespace, which Rollcall and Nacos can import." }

@@ -25,16 +25,17 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Markup {
     let settings = context.node.meta();
     let (store, rows) = (settings.configs(), limits::CONSOLE_ROWS_MAX);
     let after = context.params.raw("after").unwrap_or_default();
-    let used = store.namespaces().map(|(id, _)| id).filter(|id| *id > after).take(rows + 1);
+    let used =
+        context.configs.namespaces(store).map(|(id, _)| id).filter(|id| *id > after).take(rows + 1);
     let mut listed: BTreeMap<_, _> =
         used.chain([DEFAULT_NAMESPACE]).map(|id| (id, NamespaceInfo::default())).collect();
-    listed.extend(namespaces::all(&settings));
+    listed.extend(namespaces::all(&settings).filter(|(id, _)| context.sees_namespace(id)));
     listed.retain(|id, _| *id > after);
     let last = listed.keys().nth(rows - 1).filter(|_| listed.len() > rows);
     let next = last.map(|id| link(paths::NAMESPACES, &[("after", id)]));
     html! {
         (heading("Namespaces"))
-        @if let Some(id) = context.params.raw("created").filter(|id| namespaces::is_created(&settings, id)) {
+        @if let Some(id) = context.params.raw("created").filter(|id| context.sees_namespace(id) && namespaces::is_created(&settings, id)) {
             p.notice.well role="status" { "Done. Clients select the namespace by its id, " code { (id) } "." }
         }
         div.wide { table {
@@ -43,7 +44,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Markup {
                 th scope="row" { a href=(link(paths::CONFIGS, &[("namespace", id)])) { @if info.name.trim().is_empty() { (id) } @else { (info.name) } } }
                 td { code { (id) } }
                 td.metadata { (info.description.as_deref().unwrap_or_default()) }
-                td.number data-before="Entries:" { (figures::count(store.count_in(id) as u64)) }
+                td.number data-before="Entries:" { (figures::count(context.configs.count_in(store, id) as u64)) }
             } } }
         } }
         (parts::pagination(!after.is_empty(), paths::NAMESPACES.to_owned(), next))

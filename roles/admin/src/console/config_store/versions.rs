@@ -58,7 +58,7 @@ pub(crate) async fn list_page(context: &PageContext<'_>) -> Result<Markup, ApiEr
         link(CONFIG_HISTORY, &[&filters[..], &[("below", below)]].concat())
     };
     let settings = context.node.meta();
-    let stored = settings.configs().namespaces().map(|(id, _)| id);
+    let stored = context.configs.namespaces(settings.configs()).map(|(id, _)| id);
     let changed = found.versions.iter().map(|it| it.key.namespace());
     Ok(html! {
         (title)

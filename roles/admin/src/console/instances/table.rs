@@ -80,20 +80,20 @@ pub(crate) async fn section(
             thead { tr {
                 th scope="col" { "Address" } th scope="col" { "Health" } th scope="col" { "State" }
                 th.number scope="col" { "Weight" } th scope="col" { "Metadata" }
-                @if context.user.may_operate { th scope="col" { span.unseen { "Actions" } } }
+                @if context.may_change(service) { th scope="col" { span.unseen { "Actions" } } }
             } }
             tbody { @for Row { address, is_enabled, cells } in shown { tr {
                 @let target = Target { context, service, address };
                 th scope="row" { (address) }
                 (cells)
-                @if context.user.may_operate { td.actions {
+                @if context.may_change(service) { td.actions {
                     (target.state_action(*is_enabled)) " "
                     a href=(target.link(INSTANCE)) { "Edit…" span.unseen { " " (address) } }
                 } }
             } } }
         } } }
         (links)
-        @if !context.user.may_operate { (parts::read_only_notice(context)) }
+        @if !context.may_change(service) { (parts::read_only_notice(context)) }
     } } })
 }
 

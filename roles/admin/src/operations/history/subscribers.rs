@@ -87,12 +87,10 @@ pub(super) async fn list_here(
     filter: &HistoryFilter,
 ) -> Option<NodeSubscribers> {
     let mut found = NodeSubscribers::default();
-    let service = filter.service_id();
-    if let Some(service) = &service {
+    if let Some(service) = &filter.service_id() {
         found.version = notes::version_here(node, service).await;
     }
-    let is_exact = filter.group.is_some() && filter.instance_id.is_some();
-    let selection = service.filter(|_| is_exact);
+    let selection = filter.exact_service();
     let query = |after| Query::Subscribers {
         selection: selection.clone().map_or(Selection::All, Selection::DataInfoId),
         after,

@@ -6,7 +6,7 @@ use rollcall_cluster::slots::NodeState;
 use rollcall_meta_core::Switch;
 use rollcall_meta_core::auth::AdminRole::Administer;
 
-use super::{Route, administer, get, operate, post_query, set_switches, vital};
+use super::{Draft, Route, administer, declare, get, operate, post_query, set_switches, vital};
 use crate::api::instances::{self, OverrideAction};
 use crate::api::keys::users::UserRequest;
 use crate::api::{
@@ -14,12 +14,13 @@ use crate::api::{
     switches, time_scale, voters,
 };
 use crate::auth::route_policy::ConfigUse::{Read, Show, Write};
+use crate::auth::route_policy::MemberRule::{Configs, Publishers, RoleOnly, Services, Subscribers};
 use crate::server::AdminServer;
 use crate::server::handler::with;
 
 /// The health of the node, and the members of its cluster.
 pub(super) fn cluster() -> Vec<Route> {
-    vec![
+    let drafts = [
         vital("/health/check", health::check).while_starting(),
         vital("/livez", AdminServer::alive).produces(Anything).while_starting(),
         vital("/readyz", health::ready).produces(Anything).while_starting(),
@@ -40,31 +41,42 @@ pub(super) fn cluster() -> Vec<Route> {
         administer("/api/cluster/meta/add", with(voters::change, true)).while_starting(),
         administer("/api/cluster/meta/remove", with(voters::change, false)).while_starting(),
         administer("/api/cluster/meta/recover", voters::recover).while_starting(),
-    ]
+    ];
+    declare(RoleOnly, drafts)
 }
 
 /// Services, their instances and their clients.
 pub(super) fn services() -> Vec<Route> {
-    vec![
-        get("/api/services", search::services),
-        get("/api/services/busiest", busiest::show),
-        get("/api/registrations", search::registrations),
-        get("/api/clients", search::clients),
+    let of_subscribers = [
         get("/api/history", history::list),
         get("/api/subscribers", history::subscribers),
         get("/api/instances", instances::list),
         get("/api/instances/overrides", instances::list_overrides),
+    ];
+    let of_publishers = [
         operate("/api/instances/override", with(instances::change, OverrideAction::Set)),
         operate("/api/instances/lift", with(instances::change, OverrideAction::Lift)),
+    ];
+    let of_cluster = [
+        get("/api/services/busiest", busiest::show),
+        get("/api/registrations", search::registrations),
+        get("/api/clients", search::clients),
         operate("/api/pushes/stop", set_switches(&[Switch::StopPush], true)),
         operate("/api/pushes/resume", set_switches(&[Switch::StopPush], false)),
         operate("/api/pushes/resume-only", switches::gray_open),
-    ]
+    ];
+    let groups = [
+        declare(Services, [get("/api/services", search::services)]),
+        declare(Subscribers, of_subscribers),
+        declare(Publishers, of_publishers),
+        declare(RoleOnly, of_cluster),
+    ];
+    groups.into_iter().flatten().collect()
 }
 
-/// Access keys, data centers, backups and config entries.
+/// Access keys, data centers and backups.
 pub(super) fn settings() -> Vec<Route> {
-    vec![
+    let drafts = [
         get("/api/nacos/last-ref-time", time_scale::show),
         operate("/api/nacos/last-ref-time", time_scale::set),
         get("/api/access", keys::list),
@@ -101,6 +113,13 @@ pub(super) fn settings() -> Vec<Route> {
         post_query("/api/operators/preview", backup::preview::show)
             .requires(Administer)
             .with_large_body(),
+    ];
+    declare(RoleOnly, drafts)
+}
+
+/// Config entries.
+pub(super) fn configs() -> Vec<Route> {
+    let drafts = [
         get("/api/configs", config_store::list).configs(Read),
         get("/api/configs/export", config_store::export).configs(Read),
         // A node that restarts without a leader has its saved entries.
@@ -117,9 +136,10 @@ pub(super) fn settings() -> Vec<Route> {
         administer("/api/config/gray/promote", config_store::gray::promote).configs(Write),
         administer("/api/config/gray/stop", config_store::gray::stop).configs(Write),
         administer("/api/configs/import", config_store::import).configs(Write),
-    ]
+    ];
+    declare(Configs, drafts)
 }
 
-fn change_access(path: &'static str, request: UserRequest) -> Route {
+fn change_access(path: &'static str, request: UserRequest) -> Draft {
     administer(path, with(keys::users::change, request)).with_secrets().removes(Revoked)
 }

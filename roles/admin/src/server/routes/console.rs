@@ -8,11 +8,14 @@ use rollcall_cluster::history::Cause::Operator;
 use rollcall_meta_core::Switch;
 use rollcall_meta_core::auth::AdminRole::Administer;
 
-use super::{Route, administer, get, operate, post_query, set_switches, vital};
+use super::{Draft, Route, administer, declare, get, operate, post_query, set_switches, vital};
 use crate::api::clients::PersistentChange::{Disable, Enable};
 use crate::api::instances::OverrideAction;
 use crate::api::{self, ApiCall, clients};
 use crate::auth::route_policy::ConfigUse::{Read, Show, Write};
+use crate::auth::route_policy::MemberRule::{
+    AnyKey, AnyPermission, Configs, Publishers, RoleOnly, Services, Subscribers,
+};
 use crate::console::actions;
 use crate::console::actions::ConsoleAction::{
     self, DisableClients, EnableClients, PauseMoves, ResumeMoves, ResumePushing, StopPushing,
@@ -21,29 +24,47 @@ use crate::console::config_store::{
     self, copy, deletion, editor, export, gray, import, listeners, namespace_list, versions,
 };
 use crate::console::{
-    self, Frame, PageContext, connections, instances, operators, overview, paths, services,
-    timeline,
+    self, Frame, PageContext, connections, instances, operators, paths, services, timeline,
 };
 use crate::server::handler::{Constant, IntoResult, rendering, with};
 use crate::server::{AdminServer, sign_in};
 
 pub(super) fn routes() -> Vec<Route> {
-    let pages = pages().into_iter().map(Route::while_starting);
-    pages
-        .chain(forms())
-        .chain(transfers())
-        .map(|route| route.produces(Produces::Anything))
-        .collect()
-}
-
-/// The routes that a starting node serves too.
-fn pages() -> Vec<Route> {
-    vec![
-        page("/console", Frame::OVERVIEW, overview::page),
+    let of_services = [
         page("/console/services", Frame::SERVICES, services::page),
         get("/console/service", rendering(console::service_page)),
         page(paths::INSTANCE, Frame::SERVICES.titled("Edit instance"), instances::edit_page),
         page(paths::OFFLINE, Frame::SERVICES.titled("Confirm"), instances::offline_page),
+    ];
+    // A starting node serves the pages too.
+    let pages = [
+        (AnyPermission, vec![get("/console", rendering(console::start_page))]),
+        (Services, of_services.into()),
+        (Subscribers, vec![page("/console/history", Frame::HISTORY, timeline::page)]),
+        (Configs, config_pages()),
+        (AnyKey, own_account()),
+        (RoleOnly, pages()),
+    ];
+    let pages = pages.map(|(rule, it)| (rule, it.into_iter().map(Draft::while_starting).collect()));
+    let others = [
+        (Publishers, instance_forms()),
+        (Configs, config_forms()),
+        (Configs, transfers()),
+        (RoleOnly, forms()),
+    ];
+    let complete = |(rule, drafts): (_, Vec<Draft>)| {
+        declare(rule, drafts.into_iter().map(|it| it.produces(Produces::Anything)))
+    };
+    pages.into_iter().chain(others).flat_map(complete).collect()
+}
+
+/// The routes that concern only the user's own key.
+fn own_account() -> Vec<Draft> {
+    vec![vital("/console/sign-out", sign_in::sign_out).method(Method::POST)]
+}
+
+fn config_pages() -> Vec<Draft> {
+    vec![
         page(paths::CONFIGS, Frame::CONFIGS, config_store::list).configs(Show),
         page(paths::CONFIG, Frame::CONFIGS, config_store::show).configs(Show),
         page(paths::CONFIG_EDIT, Frame::CONFIGS, editor::page).configs(Show),
@@ -55,7 +76,12 @@ fn pages() -> Vec<Route> {
         page(paths::CONFIG_GRAY, Frame::CONFIGS, gray::page).configs(Show),
         page(paths::CONFIG_GRAY_PROMOTE, Frame::CONFIGS, gray::confirm_promotion).configs(Show),
         page(paths::CONFIG_GRAY_STOP, Frame::CONFIGS, gray::confirm_stop).configs(Show),
-        page("/console/history", Frame::HISTORY, timeline::page),
+    ]
+}
+
+/// The pages of the cluster, and what everybody may load.
+fn pages() -> Vec<Draft> {
+    vec![
         page("/console/connections", Frame::CONNECTIONS, connections::page),
         page("/console/operators", Frame::ADMIN, operators::page),
         confirmation(DisableClients),
@@ -68,18 +94,21 @@ fn pages() -> Vec<Route> {
         vital("/", console::redirect_to_overview),
         vital("/console/sign-in", rendering(console::sign_in_page)),
         vital("/console/sign-in", AdminServer::sign_in).method(Method::POST),
-        vital("/console/sign-out", sign_in::sign_out).method(Method::POST),
         vital("/console/style.css", console::style),
         vital("/console/live.js", console::script),
         vital("/console/icon.svg", console::icon),
     ]
 }
 
-/// The routes to which the pages submit their changes.
-fn forms() -> Vec<Route> {
+fn instance_forms() -> Vec<Draft> {
     vec![
         operate(paths::INSTANCE, with(api::instances::change, OverrideAction::SetFromForm)),
         operate(paths::LIFT, with(api::instances::change, OverrideAction::Lift)),
+    ]
+}
+
+fn config_forms() -> Vec<Draft> {
+    vec![
         post_query(paths::CONFIG_REVIEW, rendering(editor::review))
             .requires(Administer)
             .configs(Write),
@@ -89,6 +118,12 @@ fn forms() -> Vec<Route> {
         administer(paths::CONFIG_GRAY_WIDEN, gray::widen).configs(Write),
         administer(paths::CONFIG_GRAY_PROMOTE, gray::promote).configs(Write),
         administer(paths::CONFIG_GRAY_STOP, gray::stop).configs(Write),
+    ]
+}
+
+/// The routes to which the pages of the cluster submit their changes.
+fn forms() -> Vec<Draft> {
+    vec![
         operate(DisableClients.path(), with(clients::persistent, Disable)).removes(Operator),
         operate(EnableClients.path(), with(clients::persistent, Enable)),
         operate(StopPushing.path(), set_switches(&[Switch::StopPush], true)),
@@ -99,7 +134,7 @@ fn forms() -> Vec<Route> {
 }
 
 /// Imports, exports, copies, deletions and namespaces.
-fn transfers() -> Vec<Route> {
+fn transfers() -> Vec<Draft> {
     vec![
         page(paths::CONFIGS_IMPORT, Frame::CONFIGS, import::page).configs(Show),
         post_query(paths::CONFIGS_IMPORT_PREVIEW, rendering(import::preview))
@@ -128,7 +163,7 @@ fn page<R: IntoResult<Markup>>(
     path: &'static str,
     frame: Frame<'static>,
     content: impl AsyncFn(&PageContext<'_>) -> R + Constant,
-) -> Route {
+) -> Draft {
     get(path, async move |server: &AdminServer, call: &ApiCall| {
         let context = server.page_context(call);
         content(&context).await.into_result().map(|markup| frame.render(&context, &markup))
@@ -136,7 +171,7 @@ fn page<R: IntoResult<Markup>>(
 }
 
 /// The page that asks whether to perform an action.
-fn confirmation(action: ConsoleAction) -> Route {
+fn confirmation(action: ConsoleAction) -> Draft {
     page(action.path(), Frame::ADMIN.titled("Confirm"), async move |context| {
         actions::confirmation(context, action).await
     })

@@ -3,13 +3,14 @@
 use hyper::Method;
 use rollcall_base::http::reply::Produces;
 
-use super::{Route, get, operate};
+use super::{Draft, Route, declare, get, operate};
 use crate::api::nacos::moves::NacosMove;
 use crate::api::nacos::{self, NacosView};
+use crate::auth::route_policy::MemberRule::RoleOnly;
 use crate::server::handler::with;
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![
+    let drafts = [
         view("/nacos/v2/core/loader/current", NacosView::Current),
         view("/nacos/v2/core/loader/cluster", NacosView::Cluster),
         reload("/nacos/v2/core/loader/reloadCurrent", NacosMove::DownTo).method(Method::GET),
@@ -32,14 +33,15 @@ pub(super) fn routes() -> Vec<Route> {
         view("/nacos/v3/admin/ns/client/subscribe/list", NacosView::SubscribedBy),
         view("/nacos/v3/admin/ns/client/service/publisher/list", NacosView::PublishersOf),
         view("/nacos/v3/admin/ns/client/service/subscriber/list", NacosView::SubscribersOf),
-    ]
+    ];
+    declare(RoleOnly, drafts)
 }
 
-fn view(path: &'static str, view: NacosView) -> Route {
+fn view(path: &'static str, view: NacosView) -> Draft {
     get(path, with(nacos::show, view))
 }
 
 /// A route that moves clients to other nodes.
-fn reload(path: &'static str, which: NacosMove) -> Route {
+fn reload(path: &'static str, which: NacosMove) -> Draft {
     operate(path, with(nacos::move_clients, which)).produces(Produces::Anything)
 }

@@ -5,16 +5,17 @@ use rollcall_base::http::reply::Produces::{Anything, Either, Text};
 use rollcall_cluster::history::Cause::Operator;
 use rollcall_meta_core::Switch::{DatumExpire, SessionRenew, StopPush};
 
-use super::{Route, administer, get, operate, post_query, set_switches, vital};
+use super::{Route, administer, declare, get, operate, post_query, set_switches, vital};
 use crate::api::clients::PersistentChange::{Disable, DisableBySide, Enable, Reduce};
 use crate::api::clients::{self, ClientAction};
 use crate::api::session_nodes::{self, Reach};
 use crate::api::{data, discovery, meta, nodes, session, switches, voters};
+use crate::auth::route_policy::MemberRule::{RoleOnly, Subscribers};
 use crate::server::handler::with;
 
 /// Server discovery and inspection on the session port.
 pub(super) fn session() -> Vec<Route> {
-    vec![
+    let drafts = [
         vital("/api/servers/query", discovery::servers).produces(Text),
         vital("/api/servers/query.json", discovery::servers_json),
         vital("/api/servers/queryWithWeight", discovery::servers_with_weight).produces(Text),
@@ -29,12 +30,15 @@ pub(super) fn session() -> Vec<Route> {
         get("/digest/getDataInfoIdList", session::data_info_ids),
         get("/digest/checkSumDataInfoIdList", session::data_info_ids_checksum),
         get("/digest/{type}/getDataInfoIdListGroupByCount", session::data_info_ids_by_count),
-        get("/digest/{type}/data/query", session::by_data_info_id),
         post_query("/digest/{type}/connect/query", session::by_connection),
         get("/digest/{type}/serverList/query", nodes::server_list),
         get("/connections/query", session::connections),
         get("/connections/details", session::connection_details),
-    ]
+    ];
+    let mut routes = declare(RoleOnly, drafts);
+    routes
+        .extend(declare(Subscribers, [get("/digest/{type}/data/query", session::by_data_info_id)]));
+    routes
 }
 
 /// Disabling and enabling clients on the session port.
@@ -43,7 +47,7 @@ pub(super) fn session_clients() -> Vec<Route> {
     let on_node = |path, action| operate(path, with(clients::on_this_node, action));
     let in_zone = |path, action| operate(path, with(clients::in_this_zone, action));
     let stored = |path, change| operate(path, with(clients::versioned, change));
-    vec![
+    let drafts = [
         connections("/api/clients/off", ClientAction::Disable).removes(Operator),
         connections("/api/clients/on", ClientAction::Enable),
         on_node("/api/clientManager/clientOff", ClientAction::Disable).removes(Operator),
@@ -57,11 +61,12 @@ pub(super) fn session_clients() -> Vec<Route> {
         stored("/api/clientManager/persistence/reduce", Reduce),
         get("/api/clientManager/persistence/checkVersion", session_nodes::check_version),
         get("/api/clientManager/persistence/query", clients::query),
-    ]
+    ];
+    declare(RoleOnly, drafts)
 }
 
 pub(super) fn data() -> Vec<Route> {
-    vec![
+    let drafts = [
         get("/digest/datum/query", data::datum),
         post_query("/digest/connect/query", data::by_connection),
         get("/digest/datum/count", data::count).produces(Either),
@@ -69,13 +74,14 @@ pub(super) fn data() -> Vec<Route> {
         get("/digest/{type}/serverList/query", nodes::server_list_by_center),
         get("/datum/api/getDatumSizes", data::sizes),
         get("/datum/api/summary/query", data::summary),
-    ]
+    ];
+    declare(RoleOnly, drafts)
 }
 
 pub(super) fn meta() -> Vec<Route> {
     let switch = |path, which, on| operate(path, set_switches(which, on)).method(Method::GET);
     let stored = |path, change| operate(path, with(clients::persistent, change));
-    vec![
+    let drafts = [
         get("/digest/{type}/node/query", nodes::query),
         get("/manage/queryPeer", voters::peers),
         administer("/manage/changePeer", voters::change_peers),
@@ -107,5 +113,6 @@ pub(super) fn meta() -> Vec<Route> {
         get("/datacenter/query", meta::data_center),
         administer("/shutdown/update", meta::shutdown),
         get("/shutdown/query", meta::shutdown_query),
-    ]
+    ];
+    declare(RoleOnly, drafts)
 }

@@ -65,7 +65,10 @@ fn keep_new_namespaces(context: &PageContext<'_>, batch: &mut EntryBatch) -> Res
         return Ok(());
     }
     let settings = context.node.meta();
-    let new = batch.namespaces.drain(..).filter(|(id, _)| !namespaces::is_created(&settings, id));
+    let new = batch
+        .namespaces
+        .drain(..)
+        .filter(|(id, _)| !(context.sees_namespace(id) && namespaces::is_created(&settings, id)));
     batch.warnings.extend(new.map(|(id, _)| {
         format!("namespace {id} gets no display name, because you may not create namespaces")
     }));

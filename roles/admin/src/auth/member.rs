@@ -1,0 +1,61 @@
+//! What the permissions of a key, as opposed to its admin role, allow on the admin ports.
+
+use std::sync::Arc;
+
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::gateway::Principal;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::auth::{ANONYMOUS, EffectiveKey, Permission};
+use rollcall_protocol::model::names::DataInfoId;
+
+use crate::node::AdminNode;
+use crate::peer_query::ServiceScope;
+
+/// The refusal to show the addresses of a service. It does not depend on whether the service exists.
+pub(crate) const SUBSCRIBE_DENIED: ApiError = ApiError::Forbidden {
+    why: "permission denied: the instances, subscribers and history of a service need the read permission (`--may read`), or a key whose --subscribe matches it",
+};
+/// The refusal to change an instance.
+pub(crate) const PUBLISH_DENIED: ApiError = ApiError::Forbidden {
+    why: "permission denied: changing an instance needs the operate permission (`--may operate`), or a key whose --publish matches its service",
+};
+
+/// The holder of a key. As on the client ports, it also has the permissions of the anonymous key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Member {
+    pub(crate) principal: Principal,
+    pub(crate) services: Arc<ServiceScope>,
+    /// Those that it has for some service or entry.
+    permissions: Vec<Permission>,
+}
+
+impl Member {
+    pub(crate) fn find(name: &str, is_certificate: bool, meta_state: &MetaState) -> Option<Self> {
+        use Permission::{Publish, Subscribe};
+        let own = EffectiveKey::find(meta_state, name)?;
+        let principal = if is_certificate {
+            Principal::certificate(name)
+        } else {
+            Principal::key(name, own.generation())
+        };
+        let keys = [Some(own), EffectiveKey::find(meta_state, ANONYMOUS)];
+        let patterns = |wanted| keys.iter().flatten().flat_map(move |key| key.patterns(wanted));
+        let all = Permission::ALL.into_iter();
+        Some(Self {
+            principal,
+            services: Arc::new(ServiceScope::new(patterns(Publish), patterns(Subscribe))),
+            permissions: all.filter(|it| patterns(*it).next().is_some()).collect(),
+        })
+    }
+
+    /// Whether it has one of these permissions for some service or entry.
+    pub(super) fn has_any(&self, wanted: &[Permission]) -> bool {
+        wanted.iter().any(|it| self.permissions.contains(it))
+    }
+}
+
+/// Explains why a scoped node would show nothing of a service's addresses.
+pub(crate) fn check_addresses(node: &dyn AdminNode, service: &DataInfoId) -> Result<(), ApiError> {
+    let is_visible = node.scope().is_none_or(|it| it.sees_addresses(service));
+    is_visible.then_some(()).ok_or(SUBSCRIBE_DENIED)
+}
