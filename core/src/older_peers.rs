@@ -1,6 +1,6 @@
-//! Translates messages for peers with link protocol 10 (release 0.7.0) or 11 (release 0.8.0).
+//! Translates messages for peers with link protocol 10 (release 0.7.0), 11 (release 0.8.0) or 12 (release 0.9.0).
 //!
-//! Those protocols pack some meanings into numbers. The event loop passes each message through this module on
+//! The first two pack some meanings into numbers. The event loop passes each message through this module on
 //! its way to and from a link, so all other code sees only typed messages. The module ends with the
 //! support of those releases.
 

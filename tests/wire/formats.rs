@@ -22,7 +22,7 @@ use rollcall_core::gateway::homes::LeaseSubject;
 use rollcall_core::gateway::leases::{
     LeaseAction, LeaseContent, LeaseMessage, LeaseReply, OfferOutcome,
 };
-use rollcall_core::older_peers::leases::{OldContent, OldMessage, OldOutcome};
+use rollcall_core::older_peers::leases::{OldContent, OldMessage, OldOutcome, protocol_12};
 use rollcall_core::query::names::{NamePage, NameQuery, ServiceContent};
 use rollcall_core::query::totals::{RegistryTotals, TotalsQuery};
 use rollcall_meta_core::auth::{
@@ -307,9 +307,12 @@ fn added_in(protocol: u8) -> Json {
         }
         12 => json!({
             "links": links(),
-            "leases": leases::<LeaseMessage, LeaseContent, OfferOutcome>(),
+            "leases": leases::<protocol_12::Message, protocol_12::Content, OfferOutcome>(),
         }),
-        13 => json!({ "role": stored_role() }),
+        13 => json!({
+            "leases": leases::<LeaseMessage, LeaseContent, OfferOutcome>(),
+            "role": stored_role(),
+        }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

@@ -9,6 +9,10 @@
 //! | `rival_text` | It takes the place of the text, and loses against the state that the home already has |
 //!
 //! An older peer's offer can show a flag by accident, and its rival text looks like any other text. Both are read as that peer would read them.
+//!
+//! Before protocol 13, `Contested` is sent as `Offered`, and an offer has no `text_age`. Its text is at least as old as its silence.
+
+pub mod protocol_12;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,6 +29,9 @@ use crate::gateway::leases::{
 };
 use crate::gateway::{Caller, Principal, Protocol};
 
+/// The first link protocol in which lease messages have the age of a text.
+pub const TEXT_AGE_PROTOCOL: u8 = 13;
+
 const BACKDATING_MS: u64 = 600_000;
 const OUTDATED_TRANSIT_MIN: Duration = Duration::from_millis(BACKDATING_MS / 2);
 const NANOS_PER_MILLI: u32 = 1_000_000;
@@ -33,8 +40,10 @@ const FINAL_NANOS: u32 = 1;
 
 /// Encodes a message for a link with this protocol.
 pub fn encode(message: &LeaseMessage, protocol: u8) -> Vec<u8> {
-    if protocol >= TYPED_PROTOCOL {
-        return message.encode();
+    match protocol {
+        TEXT_AGE_PROTOCOL.. => return message.encode(),
+        TYPED_PROTOCOL => return protocol_12::encode(message),
+        _ => {}
     }
     let login = match &message.content {
         LeaseContent::Write(LeaseWrite { caller, .. })
@@ -52,8 +61,10 @@ pub fn encode(message: &LeaseMessage, protocol: u8) -> Vec<u8> {
 
 /// Decodes a message that has arrived at `wall_ms` on a link with this protocol. Returns `None` if it is malformed.
 pub fn decode(bytes: &[u8], protocol: u8, wall_ms: u64) -> Option<LeaseMessage> {
-    if protocol >= TYPED_PROTOCOL {
-        return LeaseMessage::decode(bytes);
+    match protocol {
+        TEXT_AGE_PROTOCOL.. => return LeaseMessage::decode(bytes),
+        TYPED_PROTOCOL => return protocol_12::decode(bytes),
+        _ => {}
     }
     let options = bincode::DefaultOptions::new();
     let (OldMessage { call, content }, login) = match options.deserialize(bytes) {
@@ -151,9 +162,13 @@ impl From<LeaseContent> for OldContent {
             LeaseContent::Written(reply) => Self::Written(reply),
             LeaseContent::Refused(refusal) => Self::Refused(refusal),
             LeaseContent::Offer(offer) => Self::Offer(offer.into()),
-            LeaseContent::Offered(OfferOutcome::Published) => Self::Offered(OldOutcome::Published),
-            LeaseContent::Offered(OfferOutcome::Stored) => Self::Offered(OldOutcome::Stored),
-            LeaseContent::Offered(OfferOutcome::Declined) => Self::Offered(OldOutcome::Declined),
+            LeaseContent::Offered(outcome) | LeaseContent::Contested(outcome, _) => {
+                Self::Offered(match outcome {
+                    OfferOutcome::Published => OldOutcome::Published,
+                    OfferOutcome::Stored => OldOutcome::Stored,
+                    OfferOutcome::Declined => OldOutcome::Declined,
+                })
+            }
             LeaseContent::Outranked(stamp) => Self::Offered(OldOutcome::Ended(stamp)),
         }
     }
@@ -184,6 +199,7 @@ impl From<LeaseOffer> for OldOffer {
             is_deadline_final,
             is_outdated,
             rival_text,
+            text_age: _,
         } = offer;
         if let Some(text) = rival_text {
             terms.text = text;
@@ -216,6 +232,7 @@ impl OldOffer {
             is_deadline_final: silence.subsec_nanos() % NANOS_PER_MILLI == FINAL_NANOS,
             is_outdated,
             rival_text: None,
+            text_age: silence,
         }
     }
 }

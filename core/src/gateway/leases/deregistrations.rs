@@ -163,6 +163,6 @@ impl Leases {
                 out,
             );
         }
-        self.table.write(now, call, write, out);
+        self.table.write(now, self.wall_ms, call, write, out);
     }
 }

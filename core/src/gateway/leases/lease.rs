@@ -58,7 +58,7 @@ use sharing::Sharing;
 use text::Dispute;
 
 pub(super) use sharing::SharedState;
-pub(super) use text::Freshness;
+pub(super) use text::{Freshness, TextRank, TextSource};
 
 /// Whether this node publishes a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +136,9 @@ struct ReplacedState {
     terms: LeaseTerms,
     stamp: u64,
     registered_stamp: u64,
+    written_at: Instant,
+    text_source: TextSource,
+    freshness: Freshness,
     publication: Publication,
     health: Health,
 }
@@ -164,6 +167,9 @@ pub(super) struct Lease {
     pub(super) stamp: u64,
     /// The stamp of the last registration or offer. A heartbeat does not undo a deregistration.
     pub(super) registered_stamp: u64,
+    /// The client has last sent the text at this time or, if it comes from a peer, no later.
+    pub(super) written_at: Instant,
+    pub(super) text_source: TextSource,
     pub(super) freshness: Freshness,
     /// Another node may have a different text. Heartbeats raise the stamps of both, so only the
     /// client can tell which is right.
@@ -195,6 +201,8 @@ impl Lease {
             extension: Extension::Unused,
             stamp,
             registered_stamp: 0,
+            written_at: Instant::default(),
+            text_source: TextSource::Peer,
             freshness: Freshness::Current,
             dispute: None,
             awaits_repeat: false,
@@ -272,8 +280,8 @@ impl Lease {
         self.stamp = stamp.max(self.stamp.saturating_add(1));
         (self.renewed_at, self.origin) = (now, Origin::Request);
         (self.health, self.extension) = (Health::Healthy, Extension::Unused);
-        if self.freshness == Freshness::Inherited {
-            self.freshness = Freshness::Current;
+        if let Freshness::Inherited { is_sent_on } = self.freshness {
+            self.freshness = Freshness::after_registration(!is_sent_on);
         }
     }
 
@@ -323,6 +331,9 @@ impl Lease {
             terms: self.terms.clone(),
             stamp,
             registered_stamp,
+            written_at: self.written_at,
+            text_source: self.text_source,
+            freshness: self.freshness,
             publication,
             health,
         };
@@ -377,6 +388,8 @@ impl Lease {
         (self.terms, self.health) = (state.terms, state.health);
         // The earlier text must not outrank what other nodes have received since.
         (self.stamp, self.registered_stamp) = (state.stamp, state.registered_stamp);
+        (self.written_at, self.text_source) = (state.written_at, state.text_source);
+        self.freshness = state.freshness;
         self.publication = match state.publication {
             Publication::Publishing(number) => Publication::Registering(number),
             publication => publication,

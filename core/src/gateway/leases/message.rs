@@ -12,13 +12,9 @@ use super::key::LeaseKey;
 use super::request::{LeaseAction, LeaseReply, LeaseRequest, LeaseTerms};
 use crate::gateway::Caller;
 use crate::gateway::homes::LeaseSubject;
-use crate::limits;
 
 /// Enough for most heartbeats.
 const USUAL_MESSAGE_BYTES: usize = 256;
-
-/// An outdated text wins only if its stamp is later by more than any two clocks differ.
-pub(super) const OUTDATED_PENALTY_MS: u64 = limits::LINK_CLOCK_SKEW_MAX.as_millis() as u64;
 
 /// A request or its response. Either may be lost.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,6 +46,8 @@ pub enum LeaseContent {
     /// The response to a `Write` or an `Offer` that is older than what the recipient knows: a deregistration or, for a `Write`,
     /// also the registration of another text. A sender whose client still waits continues with this later stamp.
     Outranked(u64),
+    /// The response to an `Offer` of a provider, if the recipient keeps another text. The sender may know that its own is later.
+    Contested(OfferOutcome, TextVersion),
 }
 
 /// A request that the node which received it has authorized.
@@ -81,13 +79,22 @@ pub struct LeaseOffer {
     pub(crate) is_outdated: bool,
     /// Another text that the client may have registered. The home asks the client to settle that.
     pub(crate) rival_text: Option<Arc<str>>,
+    /// At least this time has passed since the client last sent the text. Unlike the silence, nothing else restarts it.
+    pub(crate) text_age: Duration,
 }
 
 impl LeaseOffer {
-    /// The stamp with which its text competes with that of the recipient.
-    pub(crate) fn text_stamp(&self) -> u64 {
-        if self.is_outdated { self.stamp.saturating_sub(OUTDATED_PENALTY_MS) } else { self.stamp }
+    pub(crate) fn text_version(&self) -> TextVersion {
+        TextVersion { stamp: self.stamp, is_outdated: self.is_outdated, age: self.text_age }
     }
+}
+
+/// What orders the text of a lease against that on another node. [`LeaseOffer`] describes the fields.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct TextVersion {
+    pub(crate) stamp: u64,
+    pub(crate) is_outdated: bool,
+    pub(crate) age: Duration,
 }
 
 /// What a node did with an offer.
@@ -139,6 +146,7 @@ impl LeaseMessage {
             LeaseContent::Written(_)
             | LeaseContent::Refused(_)
             | LeaseContent::Offered(_)
+            | LeaseContent::Contested(..)
             | LeaseContent::Outranked(_) => None,
         }
     }

@@ -96,6 +96,11 @@ impl Leases {
                 out.extend(response);
                 self.table.on_offered(now, &key, state, outcome, out);
             }
+            (Call::Offer { key, state, response }, LeaseContent::Contested(outcome, rival)) => {
+                out.extend(response);
+                self.table.on_contested(now, &key, rival);
+                self.table.on_offered(now, &key, state, outcome, out);
+            }
             (Call::Offer { key, response, .. }, LeaseContent::Outranked(ended)) => {
                 self.on_offer_outranked(now, &key, response, ended, out);
             }

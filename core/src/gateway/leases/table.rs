@@ -20,7 +20,7 @@ use super::Effects;
 use super::ended::EndedLeases;
 use super::event::LeaseEffect;
 use super::key::{LeaseClient, LeaseKey};
-use super::lease::{Freshness, Publication};
+use super::lease::Publication;
 use super::message::{CallId, LeaseContent, LeaseOffer};
 use super::request::LeaseReply;
 use super::store::LeaseStore;
@@ -178,7 +178,7 @@ impl LeaseTable {
         self.moving_until = self.moving_until.max(now);
         if is_cut_off {
             self.store.update_all(|_, lease| {
-                lease.freshness = Freshness::after_registration(lease.is_registering());
+                lease.freshness = lease.freshness.after_cut_off(lease.is_registering());
             });
         }
     }

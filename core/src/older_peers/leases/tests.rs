@@ -65,6 +65,7 @@ fn offer() -> LeaseOffer {
         is_deadline_final: false,
         is_outdated: false,
         rival_text: None,
+        text_age: SILENCE,
     }
 }
 
@@ -85,7 +86,12 @@ fn samples() -> Vec<(LeaseMessage, Vec<u8>)> {
         (LeaseContent::Offer(offer()), OFFER),
         (LeaseContent::Offer(LeaseOffer { holder: with_login, ..offer() }), OFFER_WITH_LOGIN),
         (
-            LeaseContent::Offer(LeaseOffer { is_deadline_final: true, silence, ..offer() }),
+            LeaseContent::Offer(LeaseOffer {
+                is_deadline_final: true,
+                silence,
+                text_age: silence,
+                ..offer()
+            }),
             FINAL_OFFER,
         ),
         (LeaseContent::Offer(LeaseOffer { is_outdated: true, ..offer() }), OUTDATED_OFFER),
@@ -136,6 +142,27 @@ fn an_older_peer_gets_the_rival_text_in_place_of_the_text() {
 }
 
 #[test]
+fn protocol_12_carries_every_message_without_an_age() {
+    for (message, _) in samples() {
+        let decoded = decode(&encode(&message, 12), 12, ARRIVED_MS).unwrap();
+
+        assert_eq!(decoded.encode(), message.encode(), "{decoded:?} is not {message:?}");
+    }
+}
+
+#[test]
+fn an_older_peer_gets_no_age_of_a_text() {
+    let aged = LeaseOffer { text_age: 2 * SILENCE, ..offer() };
+    let contested = message(LeaseContent::Contested(OfferOutcome::Stored, aged.text_version()));
+    for protocol in 10..TEXT_AGE_PROTOCOL {
+        let bytes = encode_offer(aged.clone(), protocol);
+
+        assert_eq!(decode_offer(&bytes, protocol, ARRIVED_MS).text_age, SILENCE);
+        assert_eq!(encode(&contested, protocol), bytes_of(STORED));
+    }
+}
+
+#[test]
 fn only_the_flag_makes_a_deadline_final() {
     for protocol in [10, TYPED_PROTOCOL] {
         for (nanos, is_deadline_final) in [(0, true), (1, false), (999_999, true), (2, false)] {
@@ -160,7 +187,8 @@ fn only_the_offer_of_an_older_peer_is_outdated_by_its_age() {
 
         let decoded = decode_offer(&bytes, protocol, STAMP + 2_500 + transit_ms);
 
-        assert_eq!((decoded.is_outdated, decoded.text_stamp()), (is_outdated, STAMP));
+        let stamp = if is_outdated { STAMP + BACKDATING_MS } else { STAMP };
+        assert_eq!((decoded.is_outdated, decoded.stamp), (is_outdated, stamp));
     }
 }
 

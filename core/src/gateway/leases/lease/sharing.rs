@@ -8,7 +8,7 @@ use rollcall_protocol::model::names::{Incarnation, NodeId};
 use super::{Freshness, Lease, Publication};
 use crate::gateway::homes::HomeCandidate;
 use crate::gateway::leases::key::LeaseKey;
-use crate::gateway::leases::message::{LeaseOffer, OUTDATED_PENALTY_MS, OfferOutcome};
+use crate::gateway::leases::message::{LeaseOffer, OfferOutcome};
 use crate::limits;
 
 /// A state of a lease that another node is known to have.
@@ -113,22 +113,18 @@ impl Lease {
         outage_ended_at: Instant,
     ) -> LeaseOffer {
         self.sharing.next_offer = NextOffer::AfterResponse;
-        let (stamp, is_outdated) = match self.freshness {
-            Freshness::Current | Freshness::SentOn => (self.stamp, false),
-            Freshness::Outdated => (self.stamp, true),
-            Freshness::Inherited => (self.stamp.saturating_add(OUTDATED_PENALTY_MS), true),
-        };
         // The dispute follows the lease, because only a home that publishes it can ask the client.
         let is_at_home = self.is_misplaced() && self.is_shared();
         LeaseOffer {
             key: key.clone(),
             holder: self.holder.clone(),
             terms: self.terms.clone(),
-            stamp,
+            stamp: self.stamp,
             silence: now.since(self.renewed_at.max(outage_ended_at)),
             is_deadline_final: !self.can_be_extended(),
-            is_outdated,
+            is_outdated: self.freshness.is_outdated(),
             rival_text: if is_at_home { self.rival_text() } else { None },
+            text_age: now.since(self.written_at),
         }
     }
 
@@ -187,7 +183,7 @@ impl Lease {
     /// Notes that the cluster has gone on without this node. The owner may have ended its claim meanwhile.
     pub(in crate::gateway::leases) fn on_rejoined(&mut self) {
         self.handover_until = Instant::default();
-        if self.freshness == Freshness::SentOn {
+        if self.freshness.is_sent_on() {
             self.freshness = Freshness::Outdated;
         }
         // The partner could not answer offers while this node was no member.

@@ -1,13 +1,14 @@
-//! Decides which text of a lease wins if nodes disagree. The later stamp does, unless its node was cut off. Where stamps cannot
-//! tell, the client is asked to register again.
+//! Decides which text of a lease wins if nodes disagree. The later stamp does, unless its node was cut off, or the ages of a
+//! provider's texts prove the clocks wrong. Where stamps cannot tell, a Nacos client is asked to register again.
 //!
 //! | From | Event | [`Freshness`] |
 //! |---|---|---|
-//! | any | The node is cut off, or sends a registration on meanwhile | `SentOn` |
-//! | `SentOn` | The node rejoins the cluster | `Outdated` |
-//! | not `SentOn` | It adopts an offer | `Inherited` if that is outdated, or else `Current` |
-//! | `Inherited` | The client renews | `Current` |
-//! | `Outdated` | An offer shows that a provider has sent its last request here | `Current` |
+//! | any | The node is cut off, or sends a registration on meanwhile | `SentOn`; `Inherited` notes it |
+//! | `SentOn`, also if noted | The node rejoins the cluster | `Outdated` |
+//! | any | It adopts an outdated offer | `Inherited`, which notes `SentOn` |
+//! | any | It adopts another offer | `SentOn` if it was that or has noted it, or else `Current` |
+//! | `Inherited` | The client renews | `SentOn` if it has noted that, or else `Current` |
+//! | `Outdated` | A current text turns out to be older than that of the provider here | `Current` |
 //! | any | The node accepts a registration, or the partner knows only an earlier deregistration | `Current` |
 
 use std::sync::Arc;
@@ -15,9 +16,9 @@ use std::sync::Arc;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::nacos::Instance;
 
-use super::{Extension, Lease, SharedState};
+use super::{Lease, SharedState};
 use crate::gateway::homes::HomeCandidate;
-use crate::gateway::leases::message::{LeaseOffer, OUTDATED_PENALTY_MS};
+use crate::gateway::leases::message::{LeaseOffer, TextVersion};
 use crate::gateway::leases::request::LeaseTerms;
 use crate::limits;
 
@@ -29,14 +30,52 @@ pub(in crate::gateway::leases) enum Freshness {
     SentOn,
     /// The cluster has also gone on without this node. Any other node's text is the later one.
     Outdated,
-    /// This node has adopted an outdated offer, and the client has sent no request since. The stamp includes the penalty.
-    Inherited,
+    /// This node has adopted an outdated offer, and the client has sent no request since.
+    Inherited {
+        is_sent_on: bool,
+    },
 }
 
 impl Freshness {
     /// `is_final` if the client repeats that registration at no other node.
     pub(in crate::gateway::leases) fn after_registration(is_final: bool) -> Self {
         if is_final { Self::Current } else { Self::SentOn }
+    }
+
+    /// `is_registering` if a client waits for the result of a registration.
+    pub(in crate::gateway::leases) fn after_cut_off(self, is_registering: bool) -> Self {
+        match self {
+            Self::Inherited { .. } => Self::Inherited { is_sent_on: true },
+            _ => Self::after_registration(is_registering),
+        }
+    }
+
+    pub(super) fn is_sent_on(self) -> bool {
+        matches!(self, Self::SentOn | Self::Inherited { is_sent_on: true })
+    }
+
+    pub(super) fn is_outdated(self) -> bool {
+        matches!(self, Self::Outdated | Self::Inherited { .. })
+    }
+}
+
+/// From whom a node has last received the text of a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::gateway::leases) enum TextSource {
+    /// The time of the request is known.
+    Client,
+    /// The request or offer may have been delayed, so the client may have sent the text earlier than it seems.
+    Peer,
+}
+
+/// The standing of a text by the clocks. An outdated one wins only if its stamp is later by more than any two clocks differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::gateway::leases) struct TextRank(u64);
+
+impl TextRank {
+    pub(in crate::gateway::leases) fn new(stamp: u64, is_outdated: bool) -> Self {
+        let penalty_ms = if is_outdated { limits::LINK_CLOCK_SKEW_MAX.as_millis() } else { 0 };
+        Self(stamp.saturating_sub(penalty_ms as u64))
     }
 }
 
@@ -95,36 +134,54 @@ impl Lease {
         self.dispute.as_ref()?.rival.clone()
     }
 
-    /// The stamp with which its text competes with that of another node, even if this node's clock is ahead.
-    pub(super) fn text_stamp(&self) -> u64 {
-        match self.freshness {
-            Freshness::Current | Freshness::SentOn | Freshness::Inherited => self.stamp,
-            Freshness::Outdated => self.stamp.saturating_sub(OUTDATED_PENALTY_MS),
+    fn text_rank(&self) -> TextRank {
+        TextRank::new(self.stamp, self.freshness.is_outdated())
+    }
+
+    pub(in crate::gateway::leases) fn text_version(&self, now: Instant) -> TextVersion {
+        let is_outdated = self.freshness.is_outdated();
+        TextVersion { stamp: self.stamp, is_outdated, age: now.since(self.written_at) }
+    }
+
+    /// Whether this is the lease of a provider, with other terms than these. Each request of a provider has its terms.
+    pub(in crate::gateway::leases) fn contests(&self, terms: &LeaseTerms) -> bool {
+        !self.terms.has_health() && self.terms != *terms
+    }
+
+    /// Lets a provider's text outrank that of another node if it is the later one, whatever the clocks show. A delay only
+    /// makes the rival look more recent, so it cannot mislead the node that has received the client's request.
+    pub(in crate::gateway::leases) fn outrank_if_later(
+        &mut self,
+        now: Instant,
+        rival: TextVersion,
+    ) {
+        let has_lost_by_partition = self.freshness == Freshness::Outdated && !rival.is_outdated;
+        let is_later = self.written_at > now - rival.age
+            && (self.text_source == TextSource::Client || has_lost_by_partition);
+        if is_later && self.text_rank() <= TextRank::new(rival.stamp, rival.is_outdated) {
+            self.stamp = self.stamp.max(rival.stamp.saturating_add(1));
+            if has_lost_by_partition {
+                self.freshness = Freshness::Current;
+            }
         }
     }
 
-    /// Lets the text from a node that was cut off win after all, if a `/v1` provider has sent its last request there. Each of
-    /// its requests has the text, and the times since those do not depend on the clocks.
-    pub(in crate::gateway::leases) fn order_after_partition(
+    /// Corrects the ranks of two texts of a provider by their ages. That of a node which was cut off can win after all.
+    pub(in crate::gateway::leases) fn order_by_age(
         &mut self,
         now: Instant,
         offer: &mut LeaseOffer,
     ) {
-        if self.terms.has_health() || self.terms == offer.terms {
+        if !self.contests(&offer.terms) {
             return;
         }
         // The offer's own time on the link makes it look more recent.
-        let (renewed_at, margin) = (now - offer.silence, limits::NACOS_FORWARD_TIMEOUT / 4);
-        if offer.is_outdated && renewed_at > self.renewed_at + margin {
-            offer.stamp = offer.text_stamp().max(self.stamp.saturating_add(1));
+        let margin = limits::NACOS_FORWARD_TIMEOUT / 4;
+        if offer.is_outdated && now - offer.text_age > self.written_at + margin {
+            offer.stamp = offer.stamp.max(self.stamp.saturating_add(1));
             offer.is_outdated = false;
-        } else if !offer.is_outdated
-            && self.freshness == Freshness::Outdated
-            && self.extension == Extension::Unused
-            && self.renewed_at > renewed_at
-        {
-            (self.stamp, self.freshness) =
-                (self.stamp.max(offer.stamp.saturating_add(1)), Freshness::Current);
+        } else {
+            self.outrank_if_later(now, offer.text_version());
         }
     }
 
@@ -139,12 +196,20 @@ impl Lease {
         let health = self.health;
         self.on_remote_renewal(now, &offer);
         let has_resumed = self.health != health;
-        let stamp = offer.text_stamp();
+        let (stamp, written_at) = (offer.stamp, now - offer.text_age);
+        let is_later = TextRank::new(stamp, offer.is_outdated) > self.text_rank();
         // An offer that only returns this node's state is no registration.
         if stamp != self.stamp {
             self.registered_stamp = self.registered_stamp.max(stamp);
         }
-        let is_later = stamp > self.text_stamp();
+        let is_written_later = if self.terms == offer.terms {
+            stamp != self.stamp && written_at > self.written_at
+        } else {
+            is_later
+        };
+        if is_written_later {
+            (self.written_at, self.text_source) = (written_at, TextSource::Peer);
+        }
         let (own, offered) = (&self.terms.text, &offer.terms.text);
         let (winner, loser) = if is_later { (offered, own) } else { (own, offered) };
         let rival = offer.rival_text.as_ref().unwrap_or(loser);
@@ -162,9 +227,8 @@ impl Lease {
         }
         (self.terms, self.stamp) = (offer.terms, stamp);
         self.freshness = match self.freshness {
-            Freshness::SentOn => Freshness::SentOn,
-            _ if offer.is_outdated => Freshness::Inherited,
-            _ => Freshness::Current,
+            own if offer.is_outdated => Freshness::Inherited { is_sent_on: own.is_sent_on() },
+            own => Freshness::after_registration(!own.is_sent_on()),
         };
         self.sharing.set_shared(sender.map(|partner| SharedState::new(partner, stamp)));
         has_changed && !self.is_copy()

@@ -8,8 +8,10 @@ use rollcall_protocol::machine::Instant;
 
 use super::{Effects, LeaseTable, OutgoingOffer};
 use crate::gateway::leases::key::LeaseKey;
-use crate::gateway::leases::lease::{Lease, Publication, SharedState};
-use crate::gateway::leases::message::{CallId, LeaseContent, LeaseOffer, OfferOutcome};
+use crate::gateway::leases::lease::{Lease, Publication, SharedState, TextRank};
+use crate::gateway::leases::message::{
+    CallId, LeaseContent, LeaseOffer, OfferOutcome, TextVersion,
+};
 use crate::limits;
 
 impl LeaseTable {
@@ -78,7 +80,7 @@ impl LeaseTable {
         let existing = self.store.get(&offer.key);
         if existing.is_none()
             && let Some(stamp) = self.ended.stamp_of(&offer.key)
-            && stamp >= offer.text_stamp()
+            && TextRank::new(stamp, false) >= TextRank::new(offer.stamp, offer.is_outdated)
         {
             return LeaseContent::Outranked(stamp);
         }
@@ -91,6 +93,7 @@ impl LeaseTable {
         let key = self.store.find_or_insert(offer.key.clone(), create);
         // What an isolated node confirms is listed only on that node.
         let is_home = placement.is_home && !self.homes.is_isolated();
+        let terms = offer.terms.clone();
         let must_publish = self.store.update(&key, |lease| {
             let sender = placement.partner.filter(|partner| partner.node == call.from.node);
             let is_unproven = is_home && lease.on_offer_to_home(now);
@@ -98,17 +101,33 @@ impl LeaseTable {
             if is_home && !self.homes.is_stopping(call.from.node) {
                 lease.doubt();
             }
-            lease.order_after_partition(now, &mut offer);
+            lease.order_by_age(now, &mut offer);
             lease.merge(now, offer, sender) || is_unproven
         });
         if must_publish == Some(true) {
             self.publish(&key, Cause::Registered, out);
         }
-        let publication = self.store.get(&key).map(Lease::publication);
-        if is_home && publication == Some(Publication::Confirmed) {
-            LeaseContent::Offered(OfferOutcome::Published)
+        let lease = self.store.get(&key);
+        let outcome = if is_home && lease.map(Lease::publication) == Some(Publication::Confirmed) {
+            OfferOutcome::Published
         } else {
-            LeaseContent::Offered(OfferOutcome::Stored)
+            OfferOutcome::Stored
+        };
+        match lease.filter(|lease| lease.contests(&terms)) {
+            Some(lease) => LeaseContent::Contested(outcome, lease.text_version(now)),
+            None => LeaseContent::Offered(outcome),
+        }
+    }
+
+    /// Notes that the partner keeps another text of a provider. If the text here is the later one, it is offered again.
+    pub(in crate::gateway::leases) fn on_contested(
+        &mut self,
+        now: Instant,
+        key: &LeaseKey,
+        rival: TextVersion,
+    ) {
+        if let Some(key) = self.store.find(key) {
+            self.store.update(&key, |lease| lease.outrank_if_later(now, rival));
         }
     }
 

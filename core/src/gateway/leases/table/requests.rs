@@ -1,6 +1,7 @@
 //! Carries out the registrations, heartbeats and deregistrations of clients.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_cluster::history::Cause;
 use rollcall_protocol::machine::Instant;
@@ -11,7 +12,7 @@ use super::{Effects, LeaseTable};
 use crate::gateway::leases::calls::too_many_requests;
 use crate::gateway::leases::event::LeaseEffect;
 use crate::gateway::leases::key::LeaseKey;
-use crate::gateway::leases::lease::{Freshness, Lease};
+use crate::gateway::leases::lease::{Freshness, Lease, TextSource};
 use crate::gateway::leases::message::{CallId, LeaseContent, LeaseWrite};
 use crate::gateway::leases::request::{LeaseAction, LeaseReply, LeaseTerms};
 use crate::limits;
@@ -21,6 +22,7 @@ impl LeaseTable {
     pub(in crate::gateway::leases) fn write(
         &mut self,
         now: Instant,
+        wall_ms: u64,
         call: CallId,
         write: LeaseWrite,
         out: &mut Effects,
@@ -32,10 +34,12 @@ impl LeaseTable {
                 let reason = "the node is stopping, or was cut off".to_owned();
                 Some(Err(Refusal::new(RefusalKind::Unavailable, reason)))
             }
-            LeaseAction::Put(terms) => self.put(now, call, &write, terms, out),
+            LeaseAction::Put(terms) => self.put(now, wall_ms, call, &write, terms, out),
             LeaseAction::Renew { in_any_cluster, or_put } => {
                 match (self.renew(now, &write, *in_any_cluster, or_put.as_ref(), out), or_put) {
-                    (LeaseReply::Unknown, Some(terms)) => self.put(now, call, &write, terms, out),
+                    (LeaseReply::Unknown, Some(terms)) => {
+                        self.put(now, wall_ms, call, &write, terms, out)
+                    }
                     (reply, _) => Some(Ok(reply)),
                 }
             }
@@ -47,6 +51,7 @@ impl LeaseTable {
     fn put(
         &mut self,
         now: Instant,
+        wall_ms: u64,
         call: CallId,
         write: &LeaseWrite,
         terms: &LeaseTerms,
@@ -62,7 +67,9 @@ impl LeaseTable {
             return Some(Err(too_many_requests()));
         }
         // The lease in another cluster that this one replaces may have a stamp ahead of the clock.
-        let highest = self.store.highest_stamp_in_any_cluster(key.clone());
+        // A provider has no cluster.
+        let highest =
+            if is_renewal { 0 } else { self.store.highest_stamp_in_any_cluster(key.clone()) };
         let stamp = write.stamp.max(highest);
         let later = match existing {
             Some(lease) => lease.later_change(terms, write.stamp),
@@ -83,6 +90,7 @@ impl LeaseTable {
             Lease::new(write.caller.clone(), terms.clone(), placement, later.unwrap_or(0))
         });
         let is_cut_off = self.timers.is_cut_off;
+        let written = time_of_write(now, wall_ms, write, call.from.node == me);
         self.store.update(&key, |lease| {
             if is_change {
                 lease.save_state();
@@ -93,6 +101,7 @@ impl LeaseTable {
             lease.freshness =
                 Freshness::after_registration(!is_cut_off || is_change && !is_sent_on);
             lease.register(now, write.caller.clone(), terms.clone(), stamp);
+            (lease.written_at, lease.text_source) = written;
             lease.traffic = lease.traffic + write.request.traffic(terms);
         });
         let interval_ms = terms.interval_ms;
@@ -210,6 +219,20 @@ impl LeaseTable {
         self.ended.insert(&key, stamp);
         self.remove(&key, Cause::Deregistered, out);
         LeaseReply::Ended
+    }
+}
+
+/// When the client has sent a request. One that this node has received may have waited for its home or for this core.
+fn time_of_write(
+    now: Instant,
+    wall_ms: u64,
+    write: &LeaseWrite,
+    is_local: bool,
+) -> (Instant, TextSource) {
+    if is_local {
+        (now - Duration::from_millis(wall_ms.saturating_sub(write.stamp)), TextSource::Client)
+    } else {
+        (now, TextSource::Peer)
     }
 }
 

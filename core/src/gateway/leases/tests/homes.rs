@@ -5,10 +5,13 @@ use rollcall_protocol::model::names::NodeCore;
 
 use super::*;
 use crate::older_peers::TYPED_PROTOCOL;
+use crate::older_peers::leases::TEXT_AGE_PROTOCOL;
 
-/// Each case on links with the oldest and the current form of the messages.
-fn on_both_protocols<T: Copy>(cases: [T; 4]) -> impl Iterator<Item = (u8, T)> {
-    [10, TYPED_PROTOCOL].into_iter().flat_map(move |protocol| cases.map(|case| (protocol, case)))
+/// Each case on links with each form of the messages.
+fn on_all_protocols<T: Copy>(cases: [T; 4]) -> impl Iterator<Item = (u8, T)> {
+    [10, TYPED_PROTOCOL, TEXT_AGE_PROTOCOL]
+        .into_iter()
+        .flat_map(move |protocol| cases.map(|case| (protocol, case)))
 }
 
 /// A cluster with one provider, and the provider's home.
@@ -595,7 +598,7 @@ fn a_former_copy_brings_no_earlier_value_back_when_the_home_and_its_copy_are_los
 
 #[test]
 fn the_last_value_of_a_provider_wins_after_a_partition_on_whichever_side_it_was_sent() {
-    for (protocol, (cut_off, last)) in on_both_protocols([(1, 1), (1, 2), (2, 1), (2, 2)]) {
+    for (protocol, (cut_off, last)) in on_all_protocols([(1, 1), (1, 2), (2, 1), (2, 2)]) {
         let mut cluster = TestCluster::new(2);
         cluster.protocol = protocol;
         cluster.unlinked = vec![NodeId(1), NodeId(2)];
@@ -646,7 +649,7 @@ fn the_loss_of_a_peer_revives_no_copy_that_has_run_out_while_its_node_was_cut_of
 
 #[test]
 fn a_series_of_handovers_restarts_the_timers_of_a_dead_instance_only_once() {
-    for (protocol, (first_s, period_s)) in on_both_protocols([(1, 4), (5, 8), (14, 3), (16, 5)]) {
+    for (protocol, (first_s, period_s)) in on_all_protocols([(1, 4), (5, 8), (14, 3), (16, 5)]) {
         let mut cluster = TestCluster::new(3);
         cluster.protocol = protocol;
         cluster.send(1, register(ADDRESS));
@@ -709,6 +712,7 @@ fn empty_home_and_offer(request: LeaseRequest) -> (TestCluster, NodeCore, LeaseO
         is_deadline_final: false,
         is_outdated: false,
         rival_text: None,
+        text_age: Duration::ZERO,
     };
     (cluster, home, offer)
 }
@@ -758,4 +762,73 @@ fn an_outdated_text_is_passed_on_as_outdated_until_its_client_renews() {
 
     cluster.send(home.node.0, put("one", 300));
     assert_eq!(passed_on(&mut cluster), (false, stamp + 3_000));
+}
+
+#[test]
+fn a_resent_deregistration_ends_an_outdated_lease_only_if_it_is_the_later_request() {
+    for (later_by_ms, texts) in [(-12_000, &[ADDRESS][..]), (1, &[])] {
+        let (mut cluster, home, offer) = empty_home_and_offer(register(ADDRESS));
+        let write = LeaseWrite {
+            caller: caller(None),
+            request: deregister(ADDRESS),
+            stamp: offer.stamp.saturating_add_signed(later_by_ms),
+            is_resent: true,
+            is_for_home: false,
+        };
+        deliver(&mut cluster, home, LeaseOffer { is_outdated: true, ..offer });
+        cluster.wait(100);
+
+        let call = CallId { from: NodeCore { node: NodeId(3 - home.node.0), ..home }, number: 1 };
+        let message = LeaseMessage { call, content: LeaseContent::Write(write) };
+        cluster.handle(home, LeaseEvent::Message(Box::new(message)));
+
+        assert_eq!(cluster.texts(), texts);
+    }
+}
+
+#[test]
+fn the_later_of_two_values_wins_although_its_node_has_the_earlier_clock() {
+    let home = with_provider().1.0;
+    for other in (1..=3).filter(|&node| node != home) {
+        for (first, last) in [(home, other), (other, home)] {
+            let mut cluster = TestCluster::new(3);
+            cluster.unlinked = Vec::from_iter((1..=3).map(NodeId));
+            cluster.send(first, put("earlier", 300));
+            cluster.wait(1_100);
+            cluster.now.wall_ms -= 1_300;
+            cluster.send(last, put("later", 300));
+            // The end of an outage restarts the timers of both.
+            cluster.broadcast(|_| LeaseEvent::Stalled);
+
+            cluster.unlinked.clear();
+            cluster.wait(20_000);
+
+            assert_eq!(cluster.texts(), ["later"], "n{first}, then n{last}");
+            cluster.kill(NodeId(home));
+            cluster.wait(5_000);
+            assert_eq!(cluster.texts(), ["later"], "the copy after n{first}, then n{last}");
+        }
+    }
+}
+
+#[test]
+fn a_value_does_not_become_the_later_one_by_a_delay_on_its_way_to_the_home() {
+    let home = with_provider().1;
+    // The first message is the forwarded request, and the second the offer of its value.
+    for (delayed, last) in [(0, other_than(home)), (1, home.0)] {
+        let mut cluster = TestCluster::new(3);
+        cluster.silent = vec![home];
+        cluster.request(other_than(home), &caller(None), put("earlier", 300));
+        cluster.wait(1_500);
+        let (at, message) = cluster.undelivered.remove(delayed);
+        assert_eq!(message.is_offer(), delayed == 1);
+        cluster.request(last, &caller(None), put("later", 300));
+        cluster.wait(3_000);
+
+        cluster.handle(at, LeaseEvent::Message(message));
+        cluster.silent.clear();
+        cluster.wait(20_000);
+
+        assert_eq!(cluster.texts(), ["later"]);
+    }
 }
