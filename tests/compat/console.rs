@@ -1,5 +1,6 @@
 //! The console in a real browser.
 
+mod teams;
 mod transfers;
 
 use rollcall_tests::browser::Browser;
@@ -42,13 +43,13 @@ fn a_browser_shows_live_providers_and_needs_the_token_for_changes() {
     assert_eq!(browser.count("button", "Disable clients"), 0);
     assert_eq!(browser.take_errors(), [""; 0]);
     browser.click("Sign in");
-    browser.fill("Secret", "another-horse-battery");
+    browser.fill("Password", "another-horse-battery");
     browser.click("Sign in");
-    browser.wait_for("[role=alert]", "invalid token or access key");
+    browser.wait_for("[role=alert]", "wrong name or password");
     // The browser also logs the 401 response as an error.
     assert!(browser.take_errors().iter().all(|fault| fault.contains("401")));
 
-    browser.fill("Secret", TOKEN);
+    browser.fill("Password", TOKEN);
     browser.click("Sign in");
     browser.wait_for("button", "Disable clients");
     assert!(!is_off(), "not yet confirmed");
@@ -105,7 +106,7 @@ fn a_browser_takes_an_instance_offline_and_edits_it() {
     browser.wait_for("#instances .pair", "note=<i>x</i>");
     assert_eq!(browser.count("main a", "Take offline"), 0);
     browser.click("Sign in");
-    browser.fill("Secret", TOKEN);
+    browser.fill("Password", TOKEN);
     browser.click("Sign in");
 
     browser.click("Take offline… 10.0.0.1:80");
@@ -161,7 +162,7 @@ fn a_browser_finds_one_of_many_instances_and_reports_an_unreachable_node() {
     provider.register_ok(&Registration::new("cart", "one").publish(Some(&values[..1])));
     browser.open(&format!("{console}/service?id={SHOP}"));
     browser.click("Sign in");
-    browser.fill("Secret", TOKEN);
+    browser.fill("Password", TOKEN);
     browser.click("Sign in");
 
     browser.click("Last page");
@@ -219,7 +220,7 @@ fn a_browser_lists_creates_edits_and_deletes_configuration_entries() {
     browser.click("shop.yml");
     browser.wait_for("main", "Sign in to see the content");
     browser.click("Sign in");
-    browser.fill("Secret", TOKEN);
+    browser.fill("Password", TOKEN);
     browser.click("Sign in");
     browser.wait_for("pre", "</textarea><i>服务</i> &amp;");
     assert_eq!(browser.take_errors(), [""; 0]);
@@ -298,7 +299,7 @@ fn a_browser_keeps_a_bad_edit_through_failures_publishes_it_and_rolls_it_back() 
         browser
             .open(&format!("http://{}/console/config/edit?dataId=shop.yml", node.addresses.meta));
         browser.click("Sign in");
-        browser.fill("Secret", TOKEN);
+        browser.fill("Password", TOKEN);
         browser.click("Sign in");
     };
     open_editor(&mut browser);
@@ -375,7 +376,7 @@ fn a_browser_starts_compares_widens_promotes_and_stops_gray_releases() {
     };
     browser.open(&format!("http://{}/console/config?dataId=shop.yml", node.addresses.meta));
     browser.click("Sign in");
-    browser.fill("Secret", TOKEN);
+    browser.fill("Password", TOKEN);
     browser.click("Sign in");
 
     start_gray_release(&mut browser, "beta", ("Addresses", "10.0.0.9"), "port: 81");

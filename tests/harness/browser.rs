@@ -88,7 +88,7 @@ impl Browser {
         events[0]["answered"].as_u64().expect("a number")
     }
 
-    /// Saves the page as `NAME.png` in the directory `ROLLCALL_TEST_SCREENSHOTS`, if that is set.
+    /// Saves the page as `NAME.png` and `NAME.narrow.png` in the directory `ROLLCALL_TEST_SCREENSHOTS`, if that is set.
     pub fn screenshot(&mut self, name: &str) {
         if let Ok(directory) = std::env::var("ROLLCALL_TEST_SCREENSHOTS") {
             self.execute(json!({ "do": "screenshot", "path": format!("{directory}/{name}.png") }));

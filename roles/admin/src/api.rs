@@ -49,6 +49,7 @@ use crate::auth::access::permission_denied;
 use crate::auth::config_store_rights::ConfigRights;
 use crate::auth::member::Member;
 use crate::auth::route_policy::RoutePolicy;
+use crate::auth::tickets::Account;
 use crate::config_store::ConfigEditor;
 use crate::node::AdminNode;
 use discovery::DiscoveryWarnings;
@@ -69,6 +70,8 @@ pub(super) struct ApiCall {
     pub(super) caller: String,
     /// The name of the caller's key or other credential.
     pub(super) credential: Name,
+    /// Who is signed in, for a request of the console.
+    pub(super) account: Option<Account>,
     pub(super) configs: ConfigRights,
     /// The permissions of the caller's key, if it has one.
     pub(super) member: Option<Member>,

@@ -5,9 +5,11 @@
 //! nothing from other origins and have no inline scripts or styles, so names that clients chose are
 //! always plain text. The admin server authorizes console requests like any others.
 
+pub(super) mod access;
 pub(super) mod actions;
 mod address;
 mod choice;
+pub(super) mod chosen_namespace;
 mod cluster;
 pub(super) mod config_store;
 pub(super) mod connections;
@@ -20,6 +22,7 @@ pub(super) mod operators;
 pub(super) mod overview;
 mod paging;
 mod parts;
+pub(super) mod password;
 pub(super) mod paths;
 mod plot;
 mod service;
@@ -45,6 +48,7 @@ use rollcall_protocol::nacos::tools::{instance_id, namespace_name};
 use crate::api::ApiCall;
 use crate::auth::config_store_rights::ConfigRights;
 use crate::auth::member::Member;
+use crate::auth::tickets::Account;
 use crate::node::AdminNode;
 
 pub(crate) use actions::result_page;
@@ -59,12 +63,13 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 const SIGN_IN: &str = "/console/sign-in";
 /// The pages of the menu.
-const MENU: [(&str, &str); 6] = [
+const MENU: [(&str, &str); 7] = [
     (Frame::OVERVIEW.menu_path, "Overview"),
     (Frame::SERVICES.menu_path, "Services"),
     (Frame::CONFIGS.menu_path, "Config"),
     (Frame::CONNECTIONS.menu_path, "Connections"),
     (Frame::HISTORY.menu_path, "History"),
+    (Frame::USERS.menu_path, "Users"),
     (Frame::ADMIN.menu_path, "Admin"),
 ];
 
@@ -98,6 +103,7 @@ impl Frame<'_> {
     pub(crate) const CONNECTIONS: Self =
         Self { title: "Connections", menu_path: "/console/connections" };
     pub(crate) const HISTORY: Self = Self { title: "History", menu_path: timeline::PATH };
+    pub(crate) const USERS: Self = Self { title: "Users and roles", menu_path: paths::USERS };
     pub(crate) const ADMIN: Self = Self { title: "Admin", menu_path: "/console/operators" };
 
     /// The frame of another page under the same menu entry.
@@ -107,9 +113,18 @@ impl Frame<'_> {
 
     /// Renders a whole page with this content.
     pub(crate) fn render(self, context: &PageContext<'_>, content: &Markup) -> HttpResponse {
+        self.render_with(StatusCode::OK, context, content)
+    }
+
+    fn render_with(
+        self,
+        status: StatusCode,
+        context: &PageContext<'_>,
+        content: &Markup,
+    ) -> HttpResponse {
         let page =
             layout(self.title, context.user.menu, self.menu_path, &account_menu(context), content);
-        html_response(StatusCode::OK, page)
+        html_response(status, page)
     }
 }
 
@@ -123,6 +138,7 @@ pub(crate) struct PageContext<'a> {
     pub(crate) user: ConsoleUser,
     /// The permissions of the user's key, if it has one.
     pub(crate) member: Option<&'a Member>,
+    pub(crate) account: Option<&'a Account>,
     pub(crate) configs: &'a ConfigRights,
     /// Whether clients need a key even while none exists.
     pub(crate) requires_keys: bool,
@@ -211,17 +227,24 @@ pub(crate) fn sign_in_again(context: &PageContext<'_>, error: &ApiError) -> Http
 
 /// The response to a rejected request. A GET that lacks permission is redirected to the sign-in
 /// page, unless its user has signed in already.
-pub(crate) fn rejection(error: &ApiError, head: &RequestHead, is_signed_in: bool) -> HttpResponse {
+pub(crate) fn rejection(
+    error: &ApiError,
+    head: &RequestHead,
+    account: Option<&Account>,
+) -> HttpResponse {
     let is_denied = matches!(error, ApiError::Unauthorized { .. } | ApiError::Forbidden { .. });
     if !is_denied || head.method != Method::GET {
         return error_page(error);
     }
     let target = head.uri.path_and_query().map_or(ROOT, |target| target.as_str());
     let sign_in = link(SIGN_IN, &[("next", &redact_url(target))]);
-    if !is_signed_in {
+    let Some(account) = account else {
         return redirect(&sign_in);
-    }
-    let content = html! { p { (error) } p { a href=(sign_in) { "Sign in as another user" } } };
+    };
+    let content = html! { p { (error) } p {
+        "You are signed in as " b { (account) } ". "
+        @if !matches!(account, Account::Proxied(_)) { a href=(sign_in) { "Sign in as another user" } }
+    } };
     message_page(error.status(), "Permission denied", &content)
 }
 
@@ -271,20 +294,27 @@ struct Message {
     content: Markup,
 }
 
-/// Adds the user's menu to a page that only shows a message.
-pub(crate) fn with_menu(mut page: HttpResponse, menu: impl FnOnce() -> Menu) -> HttpResponse {
+/// Adds the user's menu and name to a page that only shows a message.
+pub(crate) fn with_header<'a>(
+    mut page: HttpResponse,
+    context: impl FnOnce() -> PageContext<'a>,
+) -> HttpResponse {
     match page.extensions_mut().remove() {
         Some(Message { title, content }) => {
-            html_response(page.status(), layout(&title, menu(), "", &html! {}, &content))
+            // The address may be that of a POST, which is no page to return to after signing in.
+            let context = PageContext { page: ROOT, ..context() };
+            Frame { title: &title, menu_path: "" }.render_with(page.status(), &context, &content)
         }
         None => page,
     }
 }
 
-/// The sign-in link or sign-out button.
+/// Who is signed in and the sign-out button, or the sign-in link.
 fn account_menu(context: &PageContext<'_>) -> Markup {
-    html! { @if context.user.is_signed_in {
-        form method="post" action="/console/sign-out" { button.quiet { "Sign out" } }
+    html! { @if let Some(account) = context.account {
+        @if password::owner(context).is_ok() { a #account href=(paths::PASSWORD) title="Change password" { (account) } }
+        @else { span #account title="Signed in" { (account) } }
+        @if !matches!(account, Account::Proxied(_)) { form method="post" action="/console/sign-out" { button.quiet { "Sign out" } } }
     } @else if context.user.can_sign_in {
         a href=(context.sign_in_link()) { "Sign in" }
     } }

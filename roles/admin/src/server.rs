@@ -1,6 +1,7 @@
 //! The admin HTTP server: it admits a request, calls its handler and records the outcome.
 
 mod handler;
+mod own_password;
 pub(super) mod routes;
 mod sign_in;
 
@@ -113,12 +114,19 @@ impl AdminServer {
         let found = routes::find(role, &head.method, head.uri.path())?;
         let route = found.route;
         let urgency = route.policy.urgency;
-        let signed_in = self.signed_in(head);
-        let with_secret = signed_in.as_ref().unwrap_or(head);
+        let signed_in = match self.signed_in(head, peer) {
+            // The error page needs the style sheet.
+            Err(_) if urgency == Urgency::Vital => None,
+            signed_in => signed_in?,
+        };
+        let with_secret = signed_in.as_ref().map_or(head, |it| &it.head);
         let checked =
             access::check(&self.access, route.policy, with_secret, peer, &self.node.meta());
         let grant = match checked {
-            Err(error) if console::denied_form::is_returned(&error, head, &self.access) => {
+            Err(error)
+                if !route.policy.carries_secrets
+                    && console::denied_form::is_returned(&error, head, &self.access) =>
+            {
                 self.on_rejected(role, head, peer, &error);
                 let context = AdmittedRoute { found, grant: Err(error) };
                 return Ok(Admitted::Here { context, urgency: RoutePolicy::READ.urgency });
@@ -177,6 +185,7 @@ impl AdminServer {
             admin_role: grant.admin_role,
             caller: caller.unwrap_or_default(),
             credential: grant.credential_name().into(),
+            account: self.account(&request),
             configs: std::mem::take(&mut grant.configs),
             params,
             warnings: Rc::clone(&self.warnings),
@@ -212,7 +221,7 @@ impl AdminServer {
             (true, false) => outcome.unwrap_or_else(|error| console::error_page(&error)),
             (false, _) => outcome.unwrap_or_else(ApiError::into_response),
         };
-        console::with_menu(response, || menu(&call))
+        console::with_header(response, || self.page_context(&call))
     }
 
     /// The node that a route's handler gets.
@@ -347,7 +356,7 @@ impl HttpService for AdminPort {
             let response = if head.method == Method::OPTIONS {
                 error.into_options()
             } else if console::is_console_path(head.uri.path()) {
-                console::rejection(&error, head, admin.signed_in(head).is_some())
+                admin.console_rejection(&error, head, peer)
             } else if matches!(error, ApiError::NotFound { .. } | ApiError::MethodNotAllowed { .. })
             {
                 admin.with_port_hint(error.into_response())

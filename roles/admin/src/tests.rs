@@ -1,5 +1,6 @@
 //! Tests of the three ports, against responses captured from SOFARegistry 5.4.2 and 6.6.3.
 
+mod accounts;
 mod backup;
 mod clients;
 mod console;

@@ -10,6 +10,7 @@ const { now, obey, say } = require('./commands');
 // It asks nobody but the node under test.
 const QUIET = ['--disable-background-networking', '--disable-component-update', '--disable-sync', '--no-first-run'];
 const PATIENCE_MS = 30000;
+const NARROW_PIXELS = 400;
 
 let page = null;
 let faults = [];
@@ -68,7 +69,7 @@ const commands = {
   },
 
   async click(command) {
-    await page.locator('main a, button', { hasText: command.text }).first().click();
+    await page.locator('main a, button, a#account', { hasText: command.text }).first().click();
   },
 
   async offline(command) {
@@ -89,6 +90,10 @@ const commands = {
 
   // Hiding the caret would need an inline style, which the console's policy forbids.
   async screenshot(command) {
+    const size = page.viewportSize();
+    await page.setViewportSize({ ...size, width: NARROW_PIXELS });
+    await page.screenshot({ path: command.path.replace(/png$/, 'narrow.png'), fullPage: true, caret: 'initial' });
+    await page.setViewportSize(size);
     await page.screenshot({ path: command.path, fullPage: true, caret: 'initial' });
   },
 

@@ -21,7 +21,7 @@ fn a_browser_imports_copies_and_exports_entries_and_creates_a_namespace() {
     set_shop(&node, "port: 80\n");
     browser.open(&format!("http://{}/console/configs", node.addresses.meta));
     browser.click("Sign in");
-    browser.fill("Secret", TOKEN);
+    browser.fill("Password", TOKEN);
     browser.click("Sign in");
 
     import_files_with_a_conflict(&mut browser, &node, directory.path());

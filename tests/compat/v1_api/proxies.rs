@@ -36,13 +36,25 @@ pub(crate) struct Proxy {
 impl Proxy {
     /// A plain `proxy_pass`. `directives` are added to its location.
     fn nginx(node: SocketAddr, directives: &str) -> Self {
+        Self::nginx_with("", &format!("proxy_pass http://{node}; {directives}"))
+    }
+
+    /// Sends each request to the console of the next node.
+    pub(crate) fn balancing_nginx(nodes: &[Rollcall]) -> Self {
+        let servers: Vec<_> =
+            nodes.iter().map(|it| format!("server {};", it.addresses.session)).collect();
+        let upstream = format!("upstream nodes {{ {} }}", servers.concat());
+        Self::nginx_with(&upstream, "proxy_pass http://nodes; proxy_set_header Host $http_host;")
+    }
+
+    fn nginx_with(upstream: &str, location: &str) -> Self {
         let address = free_port(Ipv4Addr::LOCALHOST);
         let kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
         let paths = kinds.map(|kind| format!("{kind}_temp_path temp;")).concat();
         let config = format!(
             "daemon off; master_process off; pid pid; error_log stderr; events {{}}
-             http {{ access_log off; {paths}
-               server {{ listen {address}; location / {{ proxy_pass http://{node}; {directives} }} }} }}"
+             http {{ access_log off; {paths} {upstream}
+               server {{ listen {address}; location / {{ {location} }} }} }}"
         );
         let arguments = ["-p", ".", "-e", "stderr", "-c", "config"];
         Self::start("nginx", &arguments, &config, address)

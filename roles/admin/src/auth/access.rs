@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::HeaderMap;
-use rollcall_base::auth::node_guard::PasswordDelay;
 use rollcall_base::config::MaskedString;
 use rollcall_base::http::access::{AccessPolicy, bearer, is_operator_certificate};
 use rollcall_base::http::browser::is_from_browser;
@@ -16,12 +15,11 @@ use rollcall_io::clock::Clock;
 use rollcall_io::http::{OverTls, Preparation, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 use rollcall_meta_core::MetaState;
-use rollcall_meta_core::auth::{
-    ANONYMOUS, AccessKey, AdminRole, EffectiveKey, PasswordClaim, derive_secret,
-};
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, EffectiveKey, PasswordClaim};
 use rollcall_protocol::nacos::credentials::is_issued_token;
 
 use super::config_store_rights::{ConfigRights, READ_DENIED, WRITE_DENIED};
+use super::login;
 use super::member::Member;
 use super::route_policy::RoutePolicy;
 
@@ -266,14 +264,8 @@ pub(crate) fn check_secret(
     if let (Some(claim), Some(root)) =
         (password_claim(policy, given, meta_state), &policy.root_secret)
     {
-        let name = &claim.name;
-        let derived =
-            |born_ms| MaskedString::new(format!("{name}:{}", derive_secret(root, name, born_ms)));
-        return match policy.node_guard.check_password(&claim, peer.ip()) {
-            Ok(secret) => Ok(secret.map(derived)),
-            Err(PasswordDelay::Throttled(wait)) => Err(wait),
-            Err(PasswordDelay::Busy) => Err(Duration::from_secs(1)),
-        };
+        let born_ms = login::check_claim(policy, &claim, peer)?;
+        return Ok(born_ms.map(|born_ms| login::credential(root, &claim.name, born_ms)));
     }
     let (target, grant) = identify(policy, given, meta_state);
     let is_right = match target {
@@ -295,7 +287,7 @@ fn identify(
         let grant = AuthMethod::Token.with(AdminRole::Administer);
         return (GuessTarget::AdminToken, Some(grant));
     }
-    let (name, secret) = given.split_once(':').unwrap_or_default();
+    let (name, secret) = given.rsplit_once(':').unwrap_or_default();
     let (Some(key), Some(root)) = (EffectiveKey::find(meta_state, name), &policy.root_secret)
     else {
         return (GuessTarget::AdminToken, None);
@@ -632,7 +624,9 @@ mod tests {
                 let bearer = ("authorization", &**secret);
                 let by_page = [("origin", "https://example.org")];
                 assert_eq!(allows(route, &[bearer], unknown), by_key, "{path} {name}");
-                assert_eq!(allows(route, &[], [name, "client"]), may, "{path} {name}");
+                // The certificate of a key that may do nothing is no credential.
+                let by_certificate = may || by_key && *admin_role > AdminRole::Nothing;
+                assert_eq!(allows(route, &[], [name, "client"]), by_certificate, "{path} {name}");
                 assert_eq!(allows(route, &by_page, [name, "client"]), is_open, "{path}");
             }
             for headers in [

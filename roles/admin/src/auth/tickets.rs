@@ -9,6 +9,7 @@
 //! A ticket is valid on all nodes of a cluster, becomes invalid when its secret does, and does
 //! not reveal the secret. One that is issued through a proxy ends with the origin of the sign-in.
 
+use std::fmt;
 use std::time::Duration;
 
 use hyper::HeaderMap;
@@ -21,10 +22,11 @@ use rollcall_cluster::link::Secret;
 use rollcall_io::host::random_bytes;
 use rollcall_io::http::RequestHead;
 use rollcall_meta_core::MetaState;
-use rollcall_meta_core::auth::{AccessKey, derive_secret};
+use rollcall_meta_core::auth::AccessKey;
 
 use super::access::VerifiedSecret;
 use super::form_origin::FormOrigin;
+use super::login;
 
 /// The cookie's name. Browsers send the cookie only to this host, but to all of its ports.
 const COOKIE_NAME: &str = "rollcall";
@@ -36,6 +38,38 @@ const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
 const PURPOSE: &str = "rollcall console";
 /// The key name in a ticket for `[admin] token`. No access key has this name.
 const TOKEN_KEY_NAME: &str = "";
+
+/// Who is signed in to the console.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Account {
+    AdminToken,
+    /// The holder of a ticket for this key.
+    Key(Box<str>),
+    /// The user that a trusted proxy has named.
+    Proxied(Box<str>),
+}
+
+impl Account {
+    pub(crate) fn key_name(&self) -> Option<&str> {
+        match self {
+            Self::AdminToken => None,
+            Self::Key(name) | Self::Proxied(name) => Some(name),
+        }
+    }
+}
+
+impl fmt::Display for Account {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.key_name().unwrap_or("admin token"))
+    }
+}
+
+/// A request of a user who is signed in.
+pub(crate) struct SignIn {
+    /// The request, with the user's secret as its bearer token.
+    pub(crate) head: RequestHead,
+    pub(crate) account: Account,
+}
 
 /// Issues and verifies tickets.
 pub(crate) struct Tickets {
@@ -63,7 +97,7 @@ impl Tickets {
         is_tls: bool,
         origin: FormOrigin<'_>,
     ) -> Option<HeaderValue> {
-        let key_name = match credential.split_once(':') {
+        let key_name = match credential.rsplit_once(':') {
             _ if is_same(access.token.as_ref(), credential) => TOKEN_KEY_NAME,
             Some((name, _))
                 if key_credentials(name, access, meta_state, now_ms)
@@ -96,36 +130,37 @@ impl Tickets {
         HeaderValue::from_static("rollcall=; Path=/console; Max-Age=0; HttpOnly; SameSite=Strict")
     }
 
-    /// Returns the request with its ticket's secret added as a bearer token. Returns `None` if it
-    /// has no valid ticket or already has a bearer token.
+    /// Returns `None` if the request has no valid ticket, or has a bearer token.
     pub(crate) fn redeem(
         &self,
         head: &RequestHead,
         access: &AccessPolicy,
         meta_state: &MetaState,
         now_ms: u64,
-    ) -> Option<RequestHead> {
-        let path = head.uri.path();
-        let subpath = path.strip_prefix(PATH)?;
-        let is_console_path = subpath.is_empty() || subpath.starts_with('/');
-        if !is_console_path || bearer(&head.headers).is_some() || check_form(head, access).is_err()
+    ) -> Option<SignIn> {
+        if !is_ticket_path(head.uri.path())
+            || bearer(&head.headers).is_some()
+            || check_form(head, access).is_err()
         {
             return None;
         }
-        let credential = tickets(&head.headers).find_map(|ticket| {
+        let (credential, account) = tickets(&head.headers).find_map(|ticket| {
             let mut parts = ticket.split('.');
             let (expires_ms, proof, key_name) = (parts.next()?, parts.next()?, parts.next()?);
             let expires_ms = expires_ms.parse().ok().filter(|expires_ms| *expires_ms > now_ms)?;
             let key_name = percent_decode_str(key_name).decode_utf8().ok()?;
-            let credentials = match &*key_name {
-                TOKEN_KEY_NAME => Vec::from_iter(access.token.clone()),
-                name => key_credentials(name, access, meta_state, now_ms),
+            let (credentials, account) = match &*key_name {
+                TOKEN_KEY_NAME => (Vec::from_iter(access.token.clone()), Account::AdminToken),
+                name => {
+                    (key_credentials(name, access, meta_state, now_ms), Account::Key(name.into()))
+                }
             };
             credentials
                 .into_iter()
                 .find(|it| MaskedString::new(self.proof(it.reveal(), expires_ms)).matches(proof))
+                .zip(Some(account))
         })?;
-        with_bearer(head, credential.reveal())
+        Some(SignIn { head: with_bearer(head, credential.reveal())?, account })
     }
 
     fn proof(&self, credential: &str, expires_ms: u64) -> String {
@@ -133,6 +168,11 @@ impl Tickets {
         let proof = self.root.derive(PURPOSE, &parts);
         proof.map(|byte| format!("{byte:02x}")).concat()
     }
+}
+
+/// Whether a sign-in counts for this path.
+pub(super) fn is_ticket_path(path: &str) -> bool {
+    path.strip_prefix(PATH).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// The valid `name:secret` credentials of an access key.
@@ -145,8 +185,7 @@ fn key_credentials(
     let (Some(key), Some(root)) = (AccessKey::find(meta_state, name), &access.root_secret) else {
         return Vec::new();
     };
-    let secrets = key.secrets(now_ms).map(|it| derive_secret(root, name, it.born_ms));
-    secrets.map(|secret| MaskedString::new(format!("{name}:{secret}"))).collect()
+    key.secrets(now_ms).map(|it| login::credential(root, name, it.born_ms)).collect()
 }
 
 /// A copy of the request with a secret that was already verified as its bearer token.
@@ -163,10 +202,18 @@ fn is_same(secret: Option<&MaskedString>, credential: &str) -> bool {
 }
 
 fn tickets(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    cookies(headers, COOKIE_NAME)
+}
+
+/// The values of the cookies with this name.
+pub(crate) fn cookies<'a>(
+    headers: &'a HeaderMap,
+    name: &'static str,
+) -> impl Iterator<Item = &'a str> {
     let cookies = headers.get_all(COOKIE).iter();
     let cookies = cookies.filter_map(|cookies| cookies.to_str().ok());
     let pairs = cookies.flat_map(|cookies| cookies.split(';'));
-    pairs.filter_map(|pair| pair.trim().strip_prefix(COOKIE_NAME)?.strip_prefix('='))
+    pairs.filter_map(move |pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
 /// Checks that the request is a read, or a form from a page of the console. A form from another port of this
@@ -245,7 +292,7 @@ mod tests {
         let redeem = |cookie: &str, path: &str, access: &AccessPolicy, now| {
             let head = request_head(Method::GET, path, &[("cookie", cookie)]);
             let signed = tickets.redeem(&head, access, &MetaState::default(), now)?;
-            bearer(&signed.headers).map(str::to_owned)
+            bearer(&signed.head.headers).map(str::to_owned)
         };
 
         assert_eq!(ticket(&tickets, &access, "another"), None);

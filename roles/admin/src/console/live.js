@@ -83,10 +83,17 @@ async function refresh() {
   if (!page.querySelector('header #state')) {
     throw unexpected(response);
   }
-  if (response.redirected) {
+  // With fewer permissions, a page may have no live part.
+  if (response.redirected || (response.ok && !page.getElementById('live'))) {
     location.reload();
   } else if (response.ok) {
     update(page.getElementById('live'));
+  } else if (response.status === 403) {
+    // The page returns when the permission does.
+    const notice = page.querySelector('main p');
+    notice.className = 'notice';
+    live.replaceChildren(notice);
+    showConnected('live');
   } else {
     showOutage('Page out of date', `The request failed: ${page.querySelector('main p').textContent}`);
   }

@@ -20,6 +20,14 @@ pub(super) enum Namespace {
 }
 
 impl Namespace {
+    /// The parameter that filters a list.
+    pub(super) fn parameter(self) -> &'static str {
+        match self {
+            Self::OfService => "instanceId",
+            Self::OfConfig => "namespace",
+        }
+    }
+
     /// The name that a namespace was created with, or else its id.
     pub(super) fn name(self, context: &PageContext<'_>, id: &str) -> String {
         let id = match self {
@@ -70,9 +78,9 @@ impl Namespace {
         used: BTreeMap<&str, Option<u64>>,
         render: fn(&str, &str, &str, &[Choice<'_>]) -> Markup,
     ) -> Markup {
-        let (parameter, default) = match self {
-            Self::OfService => ("instanceId", instance_id(PUBLIC_NAMESPACE)),
-            Self::OfConfig => ("namespace", PUBLIC_NAMESPACE),
+        let default = match self {
+            Self::OfService => instance_id(PUBLIC_NAMESPACE),
+            Self::OfConfig => PUBLIC_NAMESPACE,
         };
         let settings = context.node.meta();
         let mut counts: BTreeMap<&str, _> = used;
@@ -94,7 +102,7 @@ impl Namespace {
         for ambiguous in by_name.filter(|it| it.len() > 1).flatten() {
             ambiguous.label += &format!(" · {}", ambiguous.value);
         }
-        render("Namespace", parameter, selected, &choices)
+        render("Namespace", self.parameter(), selected, &choices)
     }
 }
 

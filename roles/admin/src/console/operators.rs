@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use maud::{Markup, html};
 use rollcall_base::http::reply::ApiError;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, is_access_id};
+use rollcall_meta_core::auth::{ANONYMOUS, AdminRole, EffectiveKey, is_access_id};
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::cluster_settings::is_record;
 use rollcall_meta_core::overrides::is_override_id;
@@ -123,7 +123,7 @@ fn blacklist(context: &PageContext<'_>, blacklist: &Blacklist) -> Result<Markup,
 }
 
 fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, ApiError> {
-    let keys = AccessKey::all(meta_state);
+    let keys = EffectiveKey::all(meta_state);
     let is_open = keys.is_empty() && !context.requires_keys;
     let anonymous = keys.get(ANONYMOUS);
     let rows = Vec::from_iter(&keys);

@@ -31,6 +31,11 @@ const SELECTORS: &[&str] = &[
     "disabled",
     "values",
     "keys",
+    "user",
+    "users",
+    "role",
+    "roles",
+    "permissions",
 ];
 
 /// The parameters of one list. Its name must be among [`SELECTORS`].

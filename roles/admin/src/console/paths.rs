@@ -1,4 +1,4 @@
-//! The console's paths for instances and config entries.
+//! The console's paths for instances, config entries, users and roles.
 
 /// The page of one instance. A POST changes its override.
 pub(crate) const INSTANCE: &str = "/console/instance";
@@ -39,3 +39,9 @@ pub(crate) const CONFIG_GRAY_WIDEN: &str = "/console/config/gray/widen";
 pub(crate) const CONFIG_GRAY_PROMOTE: &str = "/console/config/gray/promote";
 /// The confirmation page, and the target of its form.
 pub(crate) const CONFIG_GRAY_STOP: &str = "/console/config/gray/stop";
+pub(crate) const USERS: &str = "/console/users";
+pub(crate) const USER: &str = "/console/user";
+pub(crate) const ROLES: &str = "/console/roles";
+pub(crate) const ROLE: &str = "/console/role";
+/// The form for the user's own password. A POST changes it.
+pub(crate) const PASSWORD: &str = "/console/password";

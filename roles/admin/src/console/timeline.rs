@@ -46,7 +46,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Markup {
                 label { span { (label) } input name=(name) value=(value(name)) placeholder=(placeholder); }
             }
             @if let Some(group) = context.value("group") { label { span { "Group" } input name="group" value=(group); } }
-            @if let Some(id) = context.value("instanceId") { (Namespace::OfService.field(context, id, [(id, None)])) }
+            (Namespace::OfService.field(context, context.params.instance_id().unwrap_or_default(), []))
             button { "Search" }
         }
         (results)

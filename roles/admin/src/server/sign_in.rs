@@ -1,32 +1,66 @@
 //! The handlers for signing in to the console and signing out.
 
-use hyper::header::SET_COOKIE;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use hyper::header::{HeaderValue, SET_COOKIE};
+use rollcall_base::config::MaskedString;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_io::http::{HttpResponse, RequestHead};
+use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
 use rollcall_meta_core::auth::{AccessKey, AdminRole};
 
 use super::{AdminServer, menu};
 use crate::api::ApiCall;
-use crate::auth::access;
 use crate::auth::form_origin::FormOrigin;
+use crate::auth::login::Login;
 use crate::auth::route_policy::RoutePolicy;
-use crate::auth::tickets::{Tickets, check_form, with_bearer};
-use crate::console::{self, ConsoleUser, PageContext};
+use crate::auth::tickets::{Account, SignIn, Tickets, check_form, with_bearer};
+use crate::auth::{access, user_header};
+use crate::console::{self, ConsoleUser, PageContext, chosen_namespace};
 
-const INVALID_SECRET: &str = "invalid token or access key";
+const INVALID_SECRET: &str = "wrong name or password";
+/// The name under which password managers have stored what they send as `secret`.
+const PLACEHOLDER_NAME: &str = "operator";
 
 impl AdminServer {
-    /// The request with its ticket's secret as a bearer token, if it has a valid ticket.
-    pub(super) fn signed_in(&self, head: &RequestHead) -> Option<RequestHead> {
-        self.tickets.redeem(head, &self.access, &self.node.meta(), self.node.wall_ms())
+    /// The sign-in that a trusted proxy or a ticket gives a request.
+    pub(super) fn signed_in(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+    ) -> Result<Option<SignIn>, ApiError> {
+        if let Some(header) = user_header::find(&self.access, head, peer) {
+            return user_header::sign_in(&*self.node, &self.access, head, header).map(Some);
+        }
+        Ok(self.tickets.redeem(head, &self.access, &self.node.meta(), self.node.wall_ms()))
+    }
+
+    pub(super) fn account(&self, request: &HttpRequest) -> Option<Account> {
+        Some(self.signed_in(&request.head, request.peer).ok()??.account)
+    }
+
+    /// The response to a rejected request for the console.
+    pub(super) fn console_rejection(
+        &self,
+        error: &ApiError,
+        head: &RequestHead,
+        peer: SocketAddr,
+    ) -> HttpResponse {
+        match self.signed_in(head, peer) {
+            Ok(signed_in) => {
+                console::rejection(error, head, signed_in.map(|it| it.account).as_ref())
+            }
+            // The sign-in page cannot help a proxy's user.
+            Err(_) => console::error_page(error),
+        }
     }
 
     /// Collects the inputs for rendering a console page.
     pub(super) fn page_context<'a>(&'a self, call: &'a ApiCall) -> PageContext<'a> {
         let user = ConsoleUser {
             menu: menu(call),
-            is_signed_in: self.signed_in(&call.request.head).is_some(),
+            is_signed_in: call.account.is_some(),
             may_operate: call.admin_role >= AdminRole::Operate,
             can_sign_in: self.access.token.is_some() || AccessKey::any_exists(&self.node.meta()),
         };
@@ -38,13 +72,15 @@ impl AdminServer {
             page: address.map_or("", |address| address.as_str()),
             history: &self.history,
             user,
+            account: call.account.as_ref(),
             configs: &call.configs,
             requires_keys: self.access.requires_keys,
             now_ms: self.node.wall_ms(),
         }
     }
 
-    /// `/console/sign-in` with the form fields `secret` and `next`.
+    /// `/console/sign-in` with the form fields `username`, `password` and `next`. In place of the first two,
+    /// `secret` has the admin token or `NAME:SECRET`.
     pub(super) async fn sign_in(&self, call: &ApiCall) -> Result<HttpResponse, ApiError> {
         let (head, peer) = (&call.request.head, call.request.peer);
         let origin = FormOrigin::of(head, &self.access)?;
@@ -54,24 +90,13 @@ impl AdminServer {
             let context = PageContext { params: &form, ..self.page_context(call) };
             Ok(console::sign_in_again(&context, &error))
         };
-        let secret = form.value("secret").unwrap_or_default();
-        let preparation = access::prepare(&self.access, secret, peer, &self.node.meta());
-        if let Some(preparation) = preparation {
-            preparation.await;
-        }
-        let checked = access::check_secret(&self.access, secret, peer, &self.node.meta());
-        let verified = match checked {
+        let verified = match self.check_sign_in(&form, peer).await {
             Ok(Some(verified)) => verified,
-            Ok(None) => {
-                return retry(ApiError::Unauthorized { why: INVALID_SECRET });
-            }
+            Ok(None) => return retry(ApiError::Unauthorized { why: INVALID_SECRET }),
             Err(wait) => return retry(ApiError::TooManyAttempts { wait }),
         };
         let secret = verified.reveal();
-        let (now_ms, is_tls) = (self.node.wall_ms(), call.request.is_tls);
-        let cookie =
-            self.tickets.issue(secret, &self.access, &self.node.meta(), now_ms, is_tls, origin);
-        let Some(cookie) = cookie else {
+        let Some(cookie) = self.ticket(secret, call, origin) else {
             return retry(ApiError::Unauthorized { why: INVALID_SECRET });
         };
         if let Err(error) = self.check_may_view(call, secret) {
@@ -80,6 +105,39 @@ impl AdminServer {
         let mut response = console::redirect(form.value("next").unwrap_or_default());
         response.headers_mut().insert(SET_COOKIE, cookie);
         Ok(response)
+    }
+
+    /// Returns the credential that the form proves. The error is how long the address must wait.
+    async fn check_sign_in(
+        &self,
+        form: &Params,
+        peer: SocketAddr,
+    ) -> Result<Option<MaskedString>, Duration> {
+        let field = |name| form.raw(name).unwrap_or_default();
+        let (name, password) = (field("username").trim(), field("password"));
+        let is_unnamed = name.is_empty()
+            || name == PLACEHOLDER_NAME && AccessKey::find(&self.node.meta(), name).is_none();
+        let secret = match form.value("secret") {
+            Some(secret) => secret,
+            None if is_unnamed => password.trim(),
+            None => return Login { name, password, peer }.check(&*self.node, &self.access).await,
+        };
+        let preparation = access::prepare(&self.access, secret, peer, &self.node.meta());
+        if let Some(preparation) = preparation {
+            preparation.await;
+        }
+        access::check_secret(&self.access, secret, peer, &self.node.meta())
+    }
+
+    /// The cookie for a verified credential.
+    pub(super) fn ticket(
+        &self,
+        secret: &str,
+        call: &ApiCall,
+        origin: FormOrigin<'_>,
+    ) -> Option<HeaderValue> {
+        let (now_ms, is_tls) = (self.node.wall_ms(), call.request.is_tls);
+        self.tickets.issue(secret, &self.access, &self.node.meta(), now_ms, is_tls, origin)
     }
 
     /// Checks that the secret allows viewing the console. An access key may have no permission.
@@ -100,5 +158,6 @@ pub(super) async fn sign_out(
     check_form(&call.request.head, &admin.access)?;
     let mut response = console::redirect("");
     response.headers_mut().insert(SET_COOKIE, Tickets::clear_cookie());
+    chosen_namespace::forget(&mut response);
     Ok(response)
 }

@@ -9,13 +9,13 @@ use rollcall_protocol::model::names::DataInfoId;
 
 use super::*;
 
-const TOKEN: &str = "correct-horse-battery";
+pub(super) const TOKEN: &str = "correct-horse-battery";
 const HOSTILE: &str = "<script>alert('1')</script>\"&";
 const HOST: (&str, &str) = ("host", "127.0.0.1:9615");
 const ORIGIN: (&str, &str) = ("origin", "http://127.0.0.1:9615");
 
 /// The port as a browser uses it, with a cookie if it has one.
-fn browser(admin: &Rc<AdminServer>, cookie: &str) -> TestPort {
+pub(super) fn browser(admin: &Rc<AdminServer>, cookie: &str) -> TestPort {
     let mut headers = HeaderMap::new();
     for (name, value) in [HOST, ORIGIN, ("user-agent", "Mozilla/5.0"), ("cookie", cookie)] {
         headers.insert(name, value.parse().expect("a header value"));
@@ -31,7 +31,7 @@ fn browser(admin: &Rc<AdminServer>, cookie: &str) -> TestPort {
     }
 }
 
-fn with_token(node: &Rc<FakeNode>) -> Rc<AdminServer> {
+pub(super) fn with_token(node: &Rc<FakeNode>) -> Rc<AdminServer> {
     let access = AccessPolicy {
         token: Some(MaskedString::new(TOKEN.to_owned())),
         root_secret: Secret::new(b"what only the nodes know").ok(),

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use hyper::header::HeaderName;
 use serde::{Serialize, Serializer};
 
 use super::first_user::FirstUser;
@@ -21,6 +22,9 @@ pub struct AccessConfig {
     pub is_implied: bool,
     /// The proxies that may name the address of their clients.
     pub trusted_proxies: NetworkList,
+    /// The header in which those proxies name the console's user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub console_user_header: Option<UserHeader>,
     /// The user to create. It also requires a key from every client.
     #[serde(flatten)]
     pub first_user: Option<FirstUser>,
@@ -44,6 +48,10 @@ pub enum Port {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpenPorts(Vec<Port>);
 
+/// The value of `[access] console_user_header`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserHeader(pub HeaderName);
+
 impl AccessConfig {
     pub(super) fn read(settings: &mut RawSettings) -> Self {
         let must = "must be a list of \"bolt\", \"nacos\", \"http\", \"links\" and \"dns\", or an empty list";
@@ -51,16 +59,20 @@ impl AccessConfig {
             "must be a list of IP addresses and networks, such as [\"10.0.0.7\", \"10.1.0.0/24\"]";
         let open = settings.parsed_if_set("access", "open", must);
         let first_user = FirstUser::read(settings);
+        let trusted_proxies =
+            settings.parsed("access", "trusted_proxies", NetworkList::default(), networks);
+        let header = "must be the name of an HTTP header, such as \"X-Remote-User\"";
+        let console_user_header = settings.parsed_if_set("access", "console_user_header", header);
+        if console_user_header.is_some() && trusted_proxies.0.is_empty() {
+            let problem = "[access] console_user_header needs the address of its proxy in [access] trusted_proxies";
+            settings.conflict(problem.to_owned());
+        }
         Self {
             open: open.or_else(|| first_user.is_some().then(OpenPorts::default)),
             first_user,
             is_implied: false,
-            trusted_proxies: settings.parsed(
-                "access",
-                "trusted_proxies",
-                NetworkList::default(),
-                networks,
-            ),
+            trusted_proxies,
+            console_user_header,
         }
     }
 
@@ -111,6 +123,20 @@ impl FromStr for OpenPorts {
         let port = |item: &str| Port::ALL.into_iter().find(|port| port.as_str() == item);
         let ports = items(text).map(|item| port(item).ok_or(()));
         ports.collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl FromStr for UserHeader {
+    type Err = hyper::header::InvalidHeaderName;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.parse().map(Self)
+    }
+}
+
+impl Serialize for UserHeader {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.0.as_str())
     }
 }
 

@@ -21,6 +21,7 @@ use rollcall_io::tls::PeerCertificate;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{AccessKey, AccessKeys};
 use rollcall_protocol::proxy;
+use rollcall_protocol::support::networks::Networks;
 
 use super::browser::is_from_browser;
 use super::reply::ApiError;
@@ -50,6 +51,10 @@ pub struct AccessPolicy {
     pub host_names: Vec<String>,
     /// Whether programs other than browsers may use any host name, as `allow_unauthenticated_admin = true` promises.
     pub accepts_any_host_name: bool,
+    /// The proxies that may name their clients.
+    pub trusted_proxies: Networks,
+    /// The header in which those proxies name the console's user.
+    pub console_user_header: Option<HeaderName>,
     /// The secret from which the secrets of access keys are derived.
     pub root_secret: Option<Secret>,
     /// Whether reading anything beyond the vital routes needs credentials even while no access key
@@ -74,6 +79,8 @@ impl Default for AccessPolicy {
             local_ips: Vec::new(),
             host_names: Vec::new(),
             accepts_any_host_name: false,
+            trusted_proxies: Networks::default(),
+            console_user_header: None,
             root_secret: None,
             requires_keys: false,
             allows_remote_clients: true,
@@ -98,6 +105,8 @@ impl AccessPolicy {
             local_ips: listened.map(|it| it.first().ip().to_canonical()).to_vec(),
             host_names: advertised.chain(admin.host_names.clone()).collect(),
             accepts_any_host_name: admin.allow_unauthenticated_admin == Some(true),
+            trusted_proxies: config.access.trusted_proxies.0.clone(),
+            console_user_header: config.access.console_user_header.clone().map(|it| it.0),
             root_secret: None,
             requires_keys: config.access.requires_keys(),
             allows_remote_clients: config.allows_remote_http_clients(),

@@ -16,6 +16,8 @@ use crate::auth::route_policy::ConfigUse::{Read, Show, Write};
 use crate::auth::route_policy::MemberRule::{
     AnyKey, AnyPermission, Configs, Publishers, RoleOnly, Services, Subscribers,
 };
+use crate::console::access::changes::{self, AccessAction};
+use crate::console::access::{roles, users};
 use crate::console::actions;
 use crate::console::actions::ConsoleAction::{
     self, DisableClients, EnableClients, PauseMoves, ResumeMoves, ResumePushing, StopPushing,
@@ -24,10 +26,11 @@ use crate::console::config_store::{
     self, copy, deletion, editor, export, gray, import, listeners, namespace_list, versions,
 };
 use crate::console::{
-    self, Frame, PageContext, connections, instances, operators, paths, services, timeline,
+    self, Frame, PageContext, chosen_namespace, connections, instances, operators, password, paths,
+    services, timeline,
 };
 use crate::server::handler::{Constant, IntoResult, rendering, with};
-use crate::server::{AdminServer, sign_in};
+use crate::server::{AdminServer, own_password, sign_in};
 
 pub(super) fn routes() -> Vec<Route> {
     let of_services = [
@@ -51,6 +54,8 @@ pub(super) fn routes() -> Vec<Route> {
         (Configs, config_forms()),
         (Configs, transfers()),
         (RoleOnly, forms()),
+        (RoleOnly, access()),
+        (AnyKey, own_password()),
     ];
     let complete = |(rule, drafts): (_, Vec<Draft>)| {
         declare(rule, drafts.into_iter().map(|it| it.produces(Produces::Anything)))
@@ -133,6 +138,35 @@ fn forms() -> Vec<Draft> {
     ]
 }
 
+/// Users and roles.
+fn access() -> Vec<Draft> {
+    let pages = [
+        page(paths::USERS, Frame::USERS, users::list),
+        page(paths::USER, Frame::USERS, users::show),
+        page(paths::ROLES, Frame::USERS, roles::list),
+        page(paths::ROLE, Frame::USERS, roles::show),
+    ];
+    let confirmations = AccessAction::NARROWING.map(|action| {
+        get(action.path(), async move |server: &AdminServer, call: &ApiCall| {
+            changes::confirmation(&server.page_context(call), call, action).await
+        })
+    });
+    let forms = AccessAction::NARROWING.into_iter().chain(AccessAction::ADDING).map(|action| {
+        administer(action.path(), async move |server: &AdminServer, call: &ApiCall| {
+            changes::submit(&server.page_context(call), call, action).await
+        })
+    });
+    let pages = pages.into_iter().chain(confirmations).map(|it| it.requires(Administer));
+    pages.chain(forms.map(Draft::with_secrets)).collect()
+}
+
+fn own_password() -> Vec<Draft> {
+    vec![
+        get(paths::PASSWORD, rendering(password::page)),
+        administer(paths::PASSWORD, own_password::change).with_secrets(),
+    ]
+}
+
 /// Imports, exports, copies, deletions and namespaces.
 fn transfers() -> Vec<Draft> {
     vec![
@@ -166,7 +200,11 @@ fn page<R: IntoResult<Markup>>(
 ) -> Draft {
     get(path, async move |server: &AdminServer, call: &ApiCall| {
         let context = server.page_context(call);
-        content(&context).await.into_result().map(|markup| frame.render(&context, &markup))
+        if let Some(redirect) = chosen_namespace::restore(&context, &call.request.head.headers) {
+            return Ok(redirect);
+        }
+        let page = content(&context).await.into_result().map(|it| frame.render(&context, &it));
+        page.map(|page| chosen_namespace::remember(&context, page))
     })
 }
 

@@ -1,0 +1,67 @@
+//! The administrators' pages for users and roles.
+
+pub(crate) mod changes;
+mod forms;
+mod permission;
+pub(crate) mod roles;
+pub(crate) mod users;
+
+use maud::{Markup, html};
+use rollcall_base::http::reply::ApiError;
+use rollcall_meta_core::auth::{AdminRole, Pattern};
+
+use super::{PageContext, link, parts, paths};
+use crate::operations::settings::require_current;
+
+/// Behind a balancer, the page after a change may come from a node that lacks it.
+async fn await_change(context: &PageContext<'_>) -> Result<(), ApiError> {
+    if context.value("done").is_some() {
+        require_current(context.node).await?;
+    }
+    Ok(())
+}
+
+/// The name in a parameter. Unlike other values, it may be `null`.
+fn name<'a>(context: &PageContext<'a>, parameter: &'static str) -> Result<&'a str, ApiError> {
+    context.params.raw(parameter).ok_or(ApiError::missing(parameter))
+}
+
+fn user_link(name: &str) -> String {
+    link(paths::USER, &[("user", name)])
+}
+
+fn role_link(name: &str) -> String {
+    link(paths::ROLE, &[("role", name)])
+}
+
+/// The top of the two lists.
+fn list_heading(context: &PageContext<'_>) -> Markup {
+    html! {
+        h1 { "Users and roles" }
+        (done_notice(context))
+        nav.tabs aria-label="Lists" { @for (path, title) in [(paths::USERS, "Users"), (paths::ROLES, "Roles")] {
+            a href=(path) aria-current=[(path == context.path()).then_some("page")] { (title) }
+        } }
+    }
+}
+
+fn done_notice(context: &PageContext<'_>) -> Markup {
+    html! { @if context.value("done").is_some() { (parts::done_notice(0)) } }
+}
+
+fn admin_role_badge(role: AdminRole) -> Markup {
+    html! { @if role > AdminRole::Nothing { span.badge { (role.as_str()) } } }
+}
+
+/// The patterns for publishing, subscribing, reading and writing, and the admin role.
+fn patterns(patterns: [&[Pattern]; 4], may: AdminRole) -> Markup {
+    let titles = ["May publish", "May subscribe to", "May read config", "May write config"];
+    html! { dl.pairs {
+        @for (title, patterns) in titles.into_iter().zip(patterns) { div {
+            dt { (title) }
+            @for pattern in patterns { dd { code { (pattern) } } }
+            @if patterns.is_empty() { dd.soft { "nothing" } }
+        } }
+        div { dt { "Admin role" } dd { @if may > AdminRole::Nothing { (admin_role_badge(may)) } @else { span.soft { "none" } } } }
+    } }
+}

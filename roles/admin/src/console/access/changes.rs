@@ -1,0 +1,302 @@
+//! Turns the forms for users and roles into changes. One that can narrow access has a page with its dry run.
+
+use hyper::StatusCode;
+use maud::{Markup, html};
+use rollcall_base::config::MaskedString;
+use rollcall_base::config::redaction::redact_echo;
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
+use rollcall_io::host::random_bytes;
+use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::auth::{AccessKey, AdminRole, RolePermissions};
+
+use super::{forms, permission, role_link, user_link};
+use crate::api::ApiCall;
+use crate::auth::audit::with_detail;
+use crate::console::{Frame, PageContext, figures, password, paths, redirect};
+use crate::operations::access::{self, AccessChange, AccessOutcome, ChangeOptions};
+use crate::operations::settings;
+
+/// The fields that select what a change concerns, and the page to return to.
+const SUBJECTS: [&str; 5] = ["user", "role", "resource", "access", "back"];
+
+/// A change of users or roles that the console offers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AccessAction {
+    AddUser,
+    RemoveUser,
+    SetPassword,
+    AddRole,
+    RemoveRole,
+    Grant,
+    Revoke,
+    Bind,
+    Unbind,
+}
+
+impl AccessAction {
+    /// Those with a [`confirmation`].
+    pub(crate) const NARROWING: [Self; 5] =
+        [Self::RemoveUser, Self::SetPassword, Self::RemoveRole, Self::Revoke, Self::Unbind];
+    pub(crate) const ADDING: [Self; 4] = [Self::AddUser, Self::AddRole, Self::Grant, Self::Bind];
+
+    /// The path of both the confirmation page (GET) and the change (POST).
+    pub(crate) fn path(self) -> &'static str {
+        match self {
+            Self::AddUser => "/console/users/add",
+            Self::RemoveUser => "/console/users/remove",
+            Self::SetPassword => "/console/users/password",
+            Self::AddRole => "/console/roles/add",
+            Self::RemoveRole => "/console/roles/remove",
+            Self::Grant => "/console/roles/grant",
+            Self::Revoke => "/console/roles/revoke",
+            Self::Bind => "/console/roles/bind",
+            Self::Unbind => "/console/roles/unbind",
+        }
+    }
+
+    fn title(self) -> &'static str {
+        match self {
+            Self::AddUser => "Create user",
+            Self::RemoveUser => "Remove user",
+            Self::SetPassword => "Reset password",
+            Self::AddRole => "Create role",
+            Self::RemoveRole => "Remove role",
+            Self::Grant => "Add permission",
+            Self::Revoke => "Revoke permission",
+            Self::Bind => "Bind role",
+            Self::Unbind => "Unbind role",
+        }
+    }
+
+    fn change(self, fields: &Params) -> Result<AccessChange, ApiError> {
+        let field = |name| {
+            Some(text(fields, name)).filter(|it| !it.is_empty()).ok_or(ApiError::missing(name))
+        };
+        let (user, role) =
+            (|| field("user").map(str::to_owned), || field("role").map(str::to_owned));
+        Ok(match self {
+            Self::AddUser => AccessChange::AddUser {
+                name: user()?,
+                password: password::new_password(fields)?,
+                roles: role().into_iter().collect(),
+            },
+            Self::RemoveUser => AccessChange::RemoveUser { name: user()? },
+            Self::SetPassword => AccessChange::SetPassword {
+                name: user()?,
+                password: password::new_password(fields)?,
+            },
+            Self::AddRole => {
+                let may = fields.value("may").map_or(Ok(AdminRole::Nothing), str::parse);
+                let may = may.map_err(|why: &str| ApiError::Parameter {
+                    name: "may",
+                    why: why.to_owned(),
+                })?;
+                AccessChange::SetRole {
+                    name: role()?,
+                    permissions: RolePermissions { may, ..RolePermissions::default() },
+                }
+            }
+            Self::RemoveRole => AccessChange::RemoveRole { name: role()? },
+            Self::Grant => {
+                AccessChange::Grant { role: role()?, permission: permission::parse(fields)? }
+            }
+            Self::Revoke => AccessChange::Revoke {
+                role: role()?,
+                resource: fields.raw("resource").unwrap_or_default().into(),
+                action: field("access")?.into(),
+            },
+            Self::Bind => AccessChange::Bind { user: user()?, role: role()?, creates_role: false },
+            Self::Unbind => AccessChange::Unbind { user: user()?, role: role()? },
+        })
+    }
+
+    /// The page that offers the change, or the one that shows its result.
+    fn page(self, fields: &Params, is_done: bool) -> String {
+        match (self, is_done) {
+            (Self::AddUser, false) | (Self::RemoveUser, true) => paths::USERS.to_owned(),
+            (Self::AddRole, false) | (Self::RemoveRole, true) => paths::ROLES.to_owned(),
+            (Self::AddRole | Self::RemoveRole | Self::Grant | Self::Revoke, _) => {
+                role_link(text(fields, "role"))
+            }
+            _ if text(fields, "back") == "role" => role_link(text(fields, "role")),
+            _ => user_link(text(fields, "user")),
+        }
+    }
+}
+
+fn text<'a>(fields: &'a Params, name: &str) -> &'a str {
+    fields.raw(name).unwrap_or_default().trim()
+}
+
+/// The page that shows whom a change would cut off, and asks whether to make it.
+pub(crate) async fn confirmation(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+    action: AccessAction,
+) -> HttpResponse {
+    let fields = context.params;
+    let outcome = match dry_run(context, call, action).await {
+        Ok(outcome) => outcome,
+        Err(error) => return failure(context, action, fields, &error, &html! {}),
+    };
+    let content = html! { section.ask {
+        h1 { (action.title()) "?" }
+        (subject(context, action, fields))
+        @if outcome.cut_offs.is_empty() { p { "No connected client is cut off. Scripts and clients that are not running are not checked." } }
+        (warnings(outcome.cut_offs.iter().chain(&outcome.warnings)))
+        (confirmation_form(action, fields))
+    } };
+    Frame::USERS.titled("Confirm").render(context, &content)
+}
+
+async fn dry_run(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+    action: AccessAction,
+) -> Result<AccessOutcome, ApiError> {
+    let change = match action {
+        // Any other password cuts off the same clients.
+        AccessAction::SetPassword => AccessChange::SetPassword {
+            name: text(context.params, "user").into(),
+            password: MaskedString::new(u128::from_le_bytes(random_bytes()).to_string()),
+        },
+        _ => action.change(context.params)?,
+    };
+    let options = ChangeOptions { is_dry_run: true, anyway: false };
+    Ok(access::change(context.node, &call.access, &change, options).await?)
+}
+
+fn subject(context: &PageContext<'_>, action: AccessAction, fields: &Params) -> Markup {
+    let [user, role, resource, access, _] = SUBJECTS.map(|name| text(fields, name));
+    let members = context.node.meta().roles().find(role).map_or(0, |it| it.members.len());
+    let members = html! { span.soft { ", which has " (figures::count(members as u64)) @if members == 1 { " member" } @else { " members" } } };
+    html! {
+        p.subject { @match action {
+            AccessAction::RemoveRole => { b { (role) } (members) }
+            AccessAction::Revoke => { code { (resource) " " (access) } " from " b { (role) } (members) }
+            AccessAction::Unbind => { b { (role) } " from " b { (user) } }
+            _ => { b { (user) } }
+        } }
+        @if action == AccessAction::SetPassword { p { "This ends the user's sign-ins. Its applications need the new password for their next login." } }
+    }
+}
+
+fn confirmation_form(action: AccessAction, fields: &Params) -> Markup {
+    html! { form.stacked method="post" action=(action.path()) {
+        @for name in SUBJECTS { @if let Some(value) = fields.raw(name) { input type="hidden" name=(name) value=(value); } }
+        @if action == AccessAction::SetPassword { (password::new_fields()) }
+        button.grave { (action.title()) }
+        a.button.quiet href=(action.page(fields, false)) { "Cancel" }
+    } }
+}
+
+fn warnings<'a>(lines: impl IntoIterator<Item = &'a String>) -> Markup {
+    let lines = Vec::from_iter(lines);
+    html! { @if !lines.is_empty() { div.warnings { ul { @for line in lines { li { (line) } } } } } }
+}
+
+/// Makes the change in a form. Its body is not logged, so the response names its subjects for the audit log.
+pub(crate) async fn submit(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+    action: AccessAction,
+) -> Result<HttpResponse, ApiError> {
+    let fields = password::parse_form(&call.request)?;
+    let response = match apply(context, call, action, &fields).await {
+        Ok(outcome) => success(context, action, &fields, outcome),
+        Err(error) => {
+            let form = match action {
+                AccessAction::AddUser => {
+                    let is_first =
+                        !context.requires_keys && !AccessKey::any_exists(&context.node.meta());
+                    forms::add_user(context, &fields, is_first)
+                }
+                AccessAction::AddRole => forms::add_role(&fields),
+                AccessAction::Grant => permission::form(context, text(&fields, "role"), &fields),
+                AccessAction::SetPassword => confirmation_form(action, &fields),
+                _ => html! {},
+            };
+            failure(context, action, &fields, &error, &form)
+        }
+    };
+    let logged = [
+        "user",
+        "role",
+        "may",
+        "resource",
+        "namespace",
+        "group",
+        "kind",
+        "name",
+        "access",
+        "anyway",
+    ];
+    let logged = fields.pairs().filter(|(name, value)| logged.contains(name) && !value.is_empty());
+    let logged: Vec<_> =
+        logged.map(|(name, value)| format!("{name}={}", value.escape_debug())).collect();
+    Ok(with_detail(response, logged.join("&")))
+}
+
+async fn apply(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+    action: AccessAction,
+    fields: &Params,
+) -> Result<AccessOutcome, ApiError> {
+    let change = action.change(fields)?;
+    // The change would replace the permissions of an existing role.
+    if let AccessChange::SetRole { name, .. } = &change {
+        settings::require_current(context.node).await?;
+        if context.node.meta().roles().find(name).is_some() {
+            return Err(ApiError::Conflict { why: format!("role {name:?} already exists") });
+        }
+    }
+    let anyway = action == AccessAction::AddUser && fields.value("anyway").is_some();
+    let options = ChangeOptions { is_dry_run: false, anyway };
+    Ok(access::change(context.node, &call.access, &change, options).await?)
+}
+
+fn success(
+    context: &PageContext<'_>,
+    action: AccessAction,
+    fields: &Params,
+    outcome: AccessOutcome,
+) -> HttpResponse {
+    let page = action.page(fields, true);
+    let lines: Vec<_> = outcome.warnings.into_iter().chain(outcome.cut_offs).collect();
+    let page = format!("{page}{}done=true", if page.contains('?') { '&' } else { '?' });
+    let mut response = if lines.is_empty() {
+        redirect(&page)
+    } else {
+        let content = html! { section.ask {
+            h1 { (action.title()) }
+            p.notice.well role="status" { "Done." }
+            (warnings(&lines))
+            a.button href=(page) { "Continue" }
+        } };
+        Frame::USERS.render_with(StatusCode::OK, context, &content)
+    };
+    response.extensions_mut().insert(ChangeWarnings(lines));
+    reply::with_result(response, ChangeResult::Applied(outcome.affected))
+}
+
+fn failure(
+    context: &PageContext<'_>,
+    action: AccessAction,
+    fields: &Params,
+    error: &ApiError,
+    form: &Markup,
+) -> HttpResponse {
+    let why = redact_echo(&error.to_string());
+    let content = html! { section.ask {
+        h1 { (action.title()) }
+        p.notice role="alert" { "The change failed: " (why) "." }
+        (form)
+        p { a href=(action.page(fields, false)) { "Back" } }
+    } };
+    reply::with_result(
+        Frame::USERS.render_with(error.status(), context, &content),
+        ChangeResult::Refused(why),
+    )
+}

@@ -1,0 +1,73 @@
+//! A permission of Nacos, `NAMESPACE:GROUP:TYPE/NAME` with an action, as the fields of a form and the cells of a row.
+
+use maud::{Markup, html};
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
+use rollcall_meta_core::auth::NacosPermission;
+use rollcall_protocol::nacos::PUBLIC_NAMESPACE;
+
+use super::changes::AccessAction;
+use super::forms::select;
+use crate::console::{PageContext, namespaces};
+
+const ANY: &str = "*";
+const KINDS: [(&str, &str); 3] =
+    [(ANY, "Services and entries"), ("naming", "Services"), ("config", "Config entries")];
+const ACTIONS: [(&str, &str); 3] = [("r", "Read"), ("rw", "Read and write"), ("w", "Write")];
+
+/// The permission in the fields of [`form`]. No empty field stands for `*`.
+pub(super) fn parse(fields: &Params) -> Result<NacosPermission, ApiError> {
+    let field = |name| {
+        fields.raw(name).map(str::trim).filter(|it| !it.is_empty()).ok_or(ApiError::missing(name))
+    };
+    let part = |name| match field(name)? {
+        text if text.contains(':') => {
+            Err(ApiError::Parameter { name, why: "must not contain a colon".to_owned() })
+        }
+        text => Ok(text),
+    };
+    let namespace =
+        Some(part("namespace")?).filter(|it| *it != PUBLIC_NAMESPACE).unwrap_or_default();
+    let group = part("group")?;
+    let resource = match (part("kind")?, field("name")?) {
+        (ANY, ANY) => format!("{namespace}:{group}:*"),
+        (kind, name) => format!("{namespace}:{group}:{kind}/{name}"),
+    };
+    NacosPermission::new(&resource, field("access")?, false)
+        .map_err(|why| ApiError::Invalid { why: format!("invalid permission {resource:?}: {why}") })
+}
+
+/// The form that adds a permission to a role.
+pub(super) fn form(context: &PageContext<'_>, role: &str, fields: &Params) -> Markup {
+    html! { form.stacked method="post" action=(AccessAction::Grant.path()) autocomplete="off" {
+        input type="hidden" name="role" value=(role);
+        div.fields {
+            label { span { "Namespace id" } input name="namespace" value=[fields.raw("namespace")] list="namespaces" required; }
+            label { span { "Group" } input name="group" value=(fields.raw("group").unwrap_or(ANY)) required; }
+            (select("Applies to", "kind", &KINDS, fields))
+            label { span { "Service or entry name" } input name="name" value=(fields.raw("name").unwrap_or(ANY)) required; }
+            (select("Access", "access", &ACTIONS, fields))
+        }
+        datalist #namespaces { (namespaces::suggestions(context)) }
+        p.soft { code { "*" } " matches any text. Reading a service is subscribing to it, and writing is registering or changing its instances." }
+        button { "Add permission" }
+    } }
+}
+
+/// The namespace, the group, the kind, the name and the action.
+pub(super) fn cells(permission: &NacosPermission) -> Markup {
+    let mut parts = permission.resource.splitn(3, ':');
+    let [namespace, group, rest] = [(); 3].map(|()| parts.next().unwrap_or(ANY));
+    let (kind, name) = rest.split_once('/').unwrap_or((ANY, rest));
+    html! {
+        th scope="row" { @if namespace.is_empty() { (PUBLIC_NAMESPACE) } @else { (namespace) } }
+        td data-before="group" { code { (group) } }
+        td { (label(&KINDS, kind)) }
+        td data-before="named" { code { (name) } }
+        td { (label(&ACTIONS, &permission.action)) }
+    }
+}
+
+fn label<'a>(options: &[(&str, &'a str)], value: &'a str) -> &'a str {
+    options.iter().find(|it| it.0 == value).map_or(value, |it| it.1)
+}

@@ -1,0 +1,89 @@
+//! The list of users, and the page of one. Keys with a generated secret are listed too, because they can have roles.
+
+use maud::{Markup, html};
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
+use rollcall_meta_core::MetaState;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, EffectiveKey};
+
+use super::changes::AccessAction;
+use super::{
+    admin_role_badge, await_change, done_notice, forms, list_heading, name, patterns, role_link,
+    user_link,
+};
+use crate::console::paging::List;
+use crate::console::parts::pane;
+use crate::console::{PageContext, link, paths};
+
+const USERS: List = List::new("users", "usersOffset");
+const ROLES: List = List::new("roles", "rolesOffset");
+
+/// `/console/users?users=&usersOffset=`.
+pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    await_change(context).await?;
+    let meta_state = context.node.meta();
+    let names: Vec<_> = AccessKey::all(&meta_state).into_keys().collect();
+    let count = names.len();
+    let table = USERS.show(context, names, ToString::to_string, |shown| html! { div.wide { table {
+        thead { tr { @for title in ["Name", "Roles", "Admin role", "Credential"] { th scope="col" { (title) } } } }
+        tbody { @for name in shown { (row(&meta_state, name)) } }
+    } } })?;
+    Ok(html! {
+        (list_heading(context))
+        (pane("Users", Some(count), &table))
+        (pane("New user", None, &forms::add_user(context, &Params::default(), false)))
+    })
+}
+
+fn row(meta_state: &MetaState, name: &str) -> Markup {
+    html! { @if let Some(key) = EffectiveKey::find(meta_state, name) { tr {
+        th scope="row" { a href=(user_link(name)) { (name) } }
+        td.metadata { @for (index, role) in meta_state.roles().names_of(name).enumerate() {
+            @if index > 0 { ", " } a href=(role_link(role)) { (role) }
+        } }
+        td { (admin_role_badge(key.power())) }
+        td.soft { (credential(name, &key)) }
+    } } }
+}
+
+fn credential(name: &str, key: &AccessKey) -> &'static str {
+    match key.password_hash {
+        Some(_) => "password",
+        None if name == ANONYMOUS => "none",
+        None => "generated secret",
+    }
+}
+
+/// `/console/user?user=`.
+pub(crate) async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    await_change(context).await?;
+    let (user, meta_state) = (name(context, "user")?, context.node.meta());
+    let key = EffectiveKey::find(&meta_state, user)
+        .ok_or_else(|| ApiError::NoSuchItem { why: format!("unknown user {user:?}") })?;
+    let roles: Vec<_> = meta_state.roles().names_of(user).collect();
+    let count = roles.len();
+    let roles = ROLES.show(context, roles, ToString::to_string, |shown| html! { div.wide { table {
+        thead { tr { th scope="col" { "Role" } th scope="col" { span.unseen { "Actions" } } } }
+        tbody { @for role in shown { tr {
+            th scope="row" { a href=(role_link(role)) { (role) } }
+            td.actions { a href=(link(AccessAction::Unbind.path(), &[("user", user), ("role", role)])) { "Unbind…" span.unseen { " " (role) } } }
+        } } }
+    } } })?;
+    let permissions = html! {
+        p.soft { "Those of its roles, and those that " code { "rollcall access add-key" } " has given it." }
+        (patterns([&key.publish, &key.subscribe, &key.read_config, &key.write_config], key.power()))
+    };
+    let action = |action: AccessAction| link(action.path(), &[("user", user)]);
+    Ok(html! {
+        p.path { a href=(paths::USERS) { "Users" } }
+        h1.name { (user) }
+        (done_notice(context))
+        p.controls {
+            span.soft { "Credential: " (credential(user, &key)) }
+            @if user != ANONYMOUS { a href=(action(AccessAction::SetPassword)) { "Reset password…" } }
+            a href=(action(AccessAction::RemoveUser)) { "Remove user…" }
+        }
+        (pane("Roles", Some(count), &html! { (roles) (forms::bind_role(context, user)) }))
+        (pane("Permissions", None, &permissions))
+    })
+}

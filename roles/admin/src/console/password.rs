@@ -1,0 +1,75 @@
+//! The page on which users change their own password, and the fields in which any password is chosen.
+
+use hyper::StatusCode;
+use maud::{Markup, html};
+use rollcall_base::config::MaskedString;
+use rollcall_base::config::password_text::check_password;
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
+use rollcall_io::http::{HttpRequest, HttpResponse};
+use rollcall_meta_core::auth::AccessKey;
+
+use super::{Frame, PageContext, paths};
+use crate::api::ApiCall;
+
+const FRAME: Frame<'static> = Frame { title: "Change password", menu_path: "" };
+
+/// The name of the user who is signed in, if its key has a password.
+pub(crate) fn owner<'a>(context: &PageContext<'a>) -> Result<&'a str, ApiError> {
+    let account =
+        context.account.ok_or(ApiError::Unauthorized { why: "sign in to change your password" })?;
+    let name = account.key_name().ok_or(ApiError::Forbidden {
+        why: "the admin token has no password; change [admin] token on each node",
+    })?;
+    let hash = AccessKey::find(&context.node.meta(), name).and_then(|it| it.password_hash);
+    hash.map(|_| name).ok_or(ApiError::Forbidden {
+        why: "this key has a generated secret; only an administrator can give it a password",
+    })
+}
+
+/// `GET /console/password`.
+pub(crate) async fn page(context: &PageContext<'_>, _: &ApiCall) -> HttpResponse {
+    render(context, None)
+}
+
+/// The page, with the error of the previous attempt.
+pub(crate) fn render(context: &PageContext<'_>, error: Option<&ApiError>) -> HttpResponse {
+    let owner = owner(context);
+    let content = html! { section.ask {
+        h1 { (FRAME.title) }
+        @if let Some(error) = error.or(owner.as_ref().err()) { p.notice role="alert" { (error) } }
+        @else if context.value("done").is_some() { p.notice.well role="status" { "Done. Your other sign-ins have ended." } }
+        @if let Ok(name) = &owner { form.stacked method="post" action=(paths::PASSWORD) {
+            // Password managers update the entry with this name.
+            label { span { "Name" } input name="username" value=(name) autocomplete="username" readonly; }
+            label { span { "Current password" } input type="password" name="currentPassword" required autofocus autocomplete="current-password"; }
+            (new_fields())
+            p.soft { "This ends your other sign-ins. Applications that log in under your name need the new password." }
+            button { "Change password" }
+        } }
+    } };
+    FRAME.render_with(error.map_or(StatusCode::OK, ApiError::status), context, &content)
+}
+
+/// The fields that [`new_password`] reads.
+pub(super) fn new_fields() -> Markup {
+    html! { @for (name, label) in [("password", "New password"), ("repeatedPassword", "Repeat the password")] {
+        label { span { (label) } input type="password" name=(name) required autocomplete="new-password"; }
+    } }
+}
+
+pub(crate) fn new_password(fields: &Params) -> Result<MaskedString, ApiError> {
+    let password = fields.raw("password").unwrap_or_default();
+    check_password(password)
+        .map_err(|why| ApiError::Invalid { why: format!("a password {why}") })?;
+    if fields.raw("repeatedPassword") != Some(password) {
+        return Err(ApiError::Invalid { why: "the two new passwords differ".to_owned() });
+    }
+    Ok(MaskedString::new(password.to_owned()))
+}
+
+/// Parses a form with a password, which the parser's error might quote.
+pub(crate) fn parse_form(request: &HttpRequest) -> Result<Params, ApiError> {
+    let form = Params::from_form(&request.head.headers, &request.body);
+    form.map_err(|_| ApiError::Body { why: "is not a valid form".to_owned() })
+}

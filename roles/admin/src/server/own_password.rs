@@ -1,0 +1,59 @@
+//! The handler with which users change their own password.
+
+use hyper::header::SET_COOKIE;
+use rollcall_base::http::reply::{self, ApiError, ChangeResult};
+use rollcall_io::http::HttpResponse;
+
+use super::AdminServer;
+use crate::api::ApiCall;
+use crate::auth::form_origin::FormOrigin;
+use crate::auth::login::Login;
+use crate::auth::tickets::Account;
+use crate::console::{self, PageContext, password, paths};
+use crate::operations::access::{self, AccessChange, ChangeOptions};
+use crate::operations::settings;
+
+/// `POST /console/password` with the form fields `currentPassword`, `password` and `repeatedPassword`.
+pub(super) async fn change(admin: &AdminServer, call: &ApiCall) -> HttpResponse {
+    let context = admin.page_context(call);
+    try_change(admin, &context, call).await.unwrap_or_else(|error| {
+        admin.on_rejected(call.port, &call.request.head, call.request.peer, &error);
+        let page = password::render(&context, Some(&error));
+        reply::with_result(page, ChangeResult::Refused(error.to_string()))
+    })
+}
+
+async fn try_change(
+    admin: &AdminServer,
+    context: &PageContext<'_>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let (node, policy) = (&*admin.node, &*admin.access);
+    let origin = FormOrigin::of(&call.request.head, policy)?;
+    let fields = password::parse_form(&call.request)?;
+    // A password that an administrator has just reset on another node must not count.
+    settings::require_current(node).await?;
+    let (name, chosen) = (password::owner(context)?, password::new_password(&fields)?);
+    let current = fields.raw("currentPassword").unwrap_or_default();
+    let login = Login { name, password: current, peer: call.request.peer };
+    if !login.is_current(node, policy).await.map_err(|wait| ApiError::TooManyAttempts { wait })? {
+        return Err(ApiError::Forbidden { why: "the current password is wrong" });
+    }
+    if chosen.matches(current) {
+        return Err(ApiError::Invalid { why: "the new password is the current one".to_owned() });
+    }
+    let change = AccessChange::SetPassword { name: name.into(), password: chosen.clone() };
+    let options = ChangeOptions { is_dry_run: false, anyway: false };
+    let outcome = access::change(node, policy, &change, options).await?;
+
+    let mut response = console::redirect(&format!("{}?done=true", paths::PASSWORD));
+    // The change has ended every ticket. This is a login, because the key may have changed again.
+    if let Some(Account::Key(_)) = context.account
+        && let Ok(Some(secret)) =
+            (Login { password: chosen.reveal(), ..login }).check(node, policy).await
+        && let Some(cookie) = admin.ticket(secret.reveal(), call, origin)
+    {
+        response.headers_mut().insert(SET_COOKIE, cookie);
+    }
+    Ok(reply::with_result(response, ChangeResult::Applied(outcome.affected)))
+}
