@@ -85,7 +85,9 @@ pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> 
         @if !search.content.is_empty() && context.configs.lists_all && !context.configs.may_read_all() {
             p.soft { "Only the content that you may read is searched." }
         }
-        @if found.entries.is_empty() {
+        @if !context.configs.lists_all && !context.configs.has_any(Permission::ReadConfig) {
+            p.none { "You may change entries, but not see them. To replace an entry, import it." }
+        } @else if found.entries.is_empty() {
             p.none { @if total == 0 && context.configs.lists_all { "No config entries are stored." } @else { "No entry matches." } }
         } @else { (table(context, &found)) }
         (parts::pagination(search.after.is_some(), page_after(""), found.next.as_deref().map(page_after)))
@@ -97,14 +99,18 @@ fn list_links(context: &PageContext<'_>, search: &ConfigSearch<'_>) -> Markup {
     let namespace = ("namespace", search.namespace);
     // An import form without a namespace leaves the entries of a dump in their own.
     let target = Some(namespace).filter(|(_, id)| *id != DEFAULT_NAMESPACE);
+    // The pages explain to a user who sees all names how to get the permission.
+    let is_offered = |permission| context.configs.lists_all || context.configs.has_any(permission);
     html! { p.controls {
         @if context.configs.has_any(Permission::ReadConfig) {
             a href=(paths::CONFIG_HISTORY) { "Recent changes" }
             a href=(link(paths::CONFIG_HISTORY, &[("named", search.named), ("deleted", "true")])) { "Deleted entries" }
         }
         a href=(paths::NAMESPACES) { "Namespaces" }
-        a href=(link(paths::CONFIGS_IMPORT, target.as_slice())) { "Import…" }
-        a href=(link(paths::CONFIGS_EXPORT, &[namespace, ("group", search.group)])) { "Export…" }
+        @if is_offered(Permission::WriteConfig) { a href=(link(paths::CONFIGS_IMPORT, target.as_slice())) { "Import…" } }
+        @if is_offered(Permission::ReadConfig) {
+            a href=(link(paths::CONFIGS_EXPORT, &[namespace, ("group", search.group)])) { "Export…" }
+        }
     } }
 }
 

@@ -1,6 +1,7 @@
 //! The permissions and errors of the console's imports, copies, exports and namespaces.
 
 mod daily;
+mod members;
 mod names;
 mod races;
 mod uploads;

@@ -25,7 +25,7 @@ use crate::api::ApiCall;
 use crate::auth::audit::with_detail;
 use crate::config_store::record::{DEFAULT_GROUP, KINDS};
 use crate::config_store::{self, gray};
-use crate::console::{PageContext, SIGN_IN, figures, namespaces, paths, redirect};
+use crate::console::{PageContext, SIGN_IN, figures, link, namespaces, paths, redirect};
 use crate::operations::settings;
 
 /// `GET /console/config/edit?namespace=&group=&dataId=&gray=&release=`. Without a dataId, it creates an
@@ -103,6 +103,9 @@ pub(crate) async fn save(
     };
     let reviewed = Draft { md5: form.raw("reviewed").unwrap_or(draft.md5), ..draft };
     let response = match publish(context, call, &key, &reviewed).await {
+        Ok(_) if !context.configs.may_list(&key) => {
+            redirect(&link(paths::CONFIGS, &[("done", "true")]))
+        }
         Ok(entry) => redirect(&(page_of(&key, entry.gray_name()) + "&done=true")),
         Err(error) => retry(context, &draft, &error).await,
     };
@@ -120,11 +123,13 @@ async fn publish(
     settings::require_current(context.node).await?;
     let [current, base] = stored(context, key, draft)?;
     let seen = call.params.raw("seen").unwrap_or(draft.base);
-    if let Some(name) = current.as_ref().and_then(|it| draft.conflicts(it, seen).pop()) {
+    // A conflict shows whether the user has guessed an attribute.
+    let compared = current.as_ref().filter(|_| context.configs.may_list(key));
+    if let Some(name) = compared.and_then(|it| draft.conflicts(it, seen).pop()) {
         return Err(ApiError::Conflict { why: format!("someone else has changed the {name}") });
     }
     let mut edit = draft.edit(base.as_deref())?;
-    edit.seen = current.filter(|_| draft.writes_attributes());
+    edit.seen = compared.filter(|_| draft.writes_attributes()).cloned();
     Ok(call.config_editor(context.node, PROTOCOL).put(key, edit).await?.entry)
 }
 

@@ -45,11 +45,8 @@ fn a_deletion_removes_only_what_was_previewed_and_can_be_rolled_back() {
     names.iter().for_each(|it| drop(admin.succeeds(&format!("config set {it} old"), b"")));
     admin.succeeds("config gray start a gray --tag t", b"");
     let _listener = config_store::gray_listener(&node, "a", "10.0.0.7", "");
-    let writer = add_key(
-        admin,
-        "writer",
-        "--may read --read-config * --write-config a,b,c,d,e --anyway",
-    );
+    let writer =
+        add_key(admin, "writer", "--may read --read-config * --write-config a,b,c,d,e --anyway");
     let writer = admin.with(&writer);
     let selection = names.map(|it| format!("entry=public/DEFAULT_GROUP/{it}")).join("&");
 
