@@ -128,7 +128,7 @@ fn the_commands_follow_the_permissions_of_a_key() {
         ("list", "shop-7 --instance-id shop"),
         ("show shop-3", "shop-host:80"),
         ("show shop-33", "shop-3 "),
-        ("list payrol", "no service matches"),
+        ("list --named payrol", "no service matches"),
         ("history --limit 1", "shop-host:80"),
         ("history shop-3", "shop-host:80"),
         ("instance weight shop-3 shop-host:80 5 --namespace shop", "has weight 5"),

@@ -110,6 +110,10 @@ pub(crate) async fn by_data_info_id(
 ) -> Result<HttpResponse, ApiError> {
     let kinds = RegistrationKinds::parse(&call.capture)?;
     let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
+    // `rollcall show` also tries the default namespace, which must not count as a refused request.
+    if node.scope().is_some_and(|it| !it.sees_service(&id)) {
+        return Ok(typed(JSON, "{}"));
+    }
     check_addresses(&**node, &id)?;
     let (mut style, mut remote) = (DigestStyle::of(&**node, call), Vec::new());
     if kinds.publishers {
