@@ -29,6 +29,7 @@ const ORDER: [(&str, &[&str]); 6] = [
     (
         "roles/base/src",
         &[
+            "messages",
             "http",
             "data",
             "admin_client",
@@ -37,7 +38,6 @@ const ORDER: [(&str, &[&str]); 6] = [
             "tls",
             "host",
             "log",
-            "messages",
             "process",
             "text",
             "config",

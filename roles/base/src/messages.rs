@@ -2,6 +2,7 @@
 
 pub mod catalog;
 pub mod control;
+pub mod users;
 
 use std::net::SocketAddr;
 

@@ -104,7 +104,7 @@ pub struct Gateway {
     /// Sends requests to the control executor.
     pub control: ControlClient,
     visibility: Visibility,
-    access: AccessPolicy,
+    pub(crate) access: AccessPolicy,
     guard: SharedGuard,
     established: RefCell<EstablishedKeys>,
     /// Counts the changes of the access keys.

@@ -176,11 +176,13 @@ impl HttpPort {
     ) -> Result<HttpResponse, HttpError> {
         let head = &request.head;
         let form = parse_form(request).await?;
-        if let Some(preparation) = self.gateway.prepare_http(head, request.peer, &form) {
+        let selected = operation.credentials(&form);
+        let credentials = selected.as_deref().unwrap_or(&form);
+        if let Some(preparation) = self.gateway.prepare_http(head, request.peer, credentials) {
             preparation.await;
         }
         let caller =
-            self.gateway.authenticate_http(Protocol::NacosHttp, head, request.peer, &form)?;
+            self.gateway.authenticate_http(Protocol::NacosHttp, head, request.peer, credentials)?;
         let response = self.nacos.on_http_request(&caller, operation, &form, request);
         Ok(response.await)
     }

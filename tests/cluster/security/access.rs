@@ -3,6 +3,7 @@
 mod console_users;
 mod first_user;
 mod logins;
+mod nacos_users;
 mod ownership;
 mod passwords;
 mod recovery;

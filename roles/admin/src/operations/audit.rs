@@ -55,6 +55,19 @@ pub fn audit_change(
     peer: Option<SocketAddr>,
     refused: Option<&str>,
 ) {
+    audit_change_with_warnings(action, params, caller, peer, refused.map_or(Ok(Vec::new()), Err));
+}
+
+/// Like [`audit_change`], with the warnings about an applied change or the reason for its refusal.
+pub(crate) fn audit_change_with_warnings(
+    action: &str,
+    params: &str,
+    caller: &str,
+    peer: Option<SocketAddr>,
+    outcome: Result<Vec<String>, &str>,
+) {
+    let refused = outcome.as_ref().err().copied();
+    let warnings = outcome.unwrap_or_default();
     let params = truncated(redact(params));
     let from = peer.map(tracing::field::display);
     match refused {
@@ -65,6 +78,9 @@ pub fn audit_change(
             tracing::info!(target: "rollcall::admin::audit", path = action, asked = params, peer = from, right = caller, applied = true, "admin change");
         }
     }
+    for warning in &warnings {
+        tracing::warn!(target: "rollcall::admin::audit", path = action, peer = from, right = caller, "{warning}");
+    }
     remember(AuditRecord {
         at_ms: Clock::now().wall_ms,
         path: action.to_owned(),
@@ -72,7 +88,7 @@ pub fn audit_change(
         caller: peer
             .map_or_else(|| caller.to_owned(), |peer| format!("{caller} from {}", peer.ip())),
         refused: refused.map(str::to_owned),
-        warnings: Vec::new(),
+        warnings,
     });
 }
 

@@ -10,6 +10,7 @@ mod context;
 mod members;
 mod namespaces;
 mod services;
+mod users;
 
 use std::rc::Rc;
 
@@ -67,6 +68,7 @@ pub async fn answer(
         CatalogQuery::ChangeNamespace(id, change) => {
             changes::change_namespace(&context, id, change).await?
         }
+        CatalogQuery::Users(request) => users::answer(&context, request).await?,
     };
     Ok(context.finish(pieces))
 }

@@ -11,6 +11,8 @@ use rollcall_protocol::nacos::tools::{NacosPage, NamePattern, ToolApi};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use rollcall_protocol::support::listing_memory::UnreadListing;
 
+use super::users::{UserQuery, UserRequest};
+
 /// A query, and who asks it. The answer shows only what the caller may see.
 #[derive(Debug)]
 pub struct CatalogRequest {
@@ -72,12 +74,17 @@ pub enum CatalogQuery {
     HasNamespace(String),
     /// Changes a namespace. The caller may do so.
     ChangeNamespace(String, NamespaceChange),
+    /// Reads or changes users, roles and permissions.
+    Users(Box<UserRequest>),
 }
 
 impl CatalogQuery {
     /// Whether the answer needs a commit.
     pub fn is_write(&self) -> bool {
-        matches!(self, Self::SetSwitch(..) | Self::ChangeNamespace(..))
+        match self {
+            Self::Users(request) => matches!(request.query, UserQuery::Change(_)),
+            _ => matches!(self, Self::SetSwitch(..) | Self::ChangeNamespace(..)),
+        }
     }
 
     /// Whether the answer may need a pass over all services or all clients.

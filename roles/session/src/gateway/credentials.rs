@@ -13,7 +13,7 @@ use rollcall_io::http::{Preparation, RequestHead};
 use rollcall_io::tls::PeerCertificate;
 use rollcall_meta_core::auth::{AccessKeys, AdminRole, PasswordClaim};
 use rollcall_protocol::nacos::Form;
-use rollcall_protocol::nacos::credentials::PresentedCredentials;
+use rollcall_protocol::nacos::credentials::{PresentedCredentials, is_nacos_token};
 use rollcall_protocol::refusal::Refusal;
 
 use super::{Gateway, GrpcClient};
@@ -43,6 +43,11 @@ impl Gateway {
             };
             parameter.or_else(|| header(name))
         })
+    }
+
+    /// Whether a request presents a token with the form of those that Nacos signs.
+    pub(crate) fn has_nacos_token(&self, head: &RequestHead, form: &Form) -> bool {
+        self.http_credentials(head, form).token.is_some_and(|it| is_nacos_token(&it))
     }
 
     /// What a request must wait for before [`Self::authenticate_http`] and [`Self::log_in`].

@@ -15,7 +15,7 @@ use hyper::header::{AUTHORIZATION, HeaderValue};
 use rollcall_base::http::{powershell, reply};
 use rollcall_core::gateway::{Caller, Grant};
 use rollcall_io::http::HttpResponse;
-use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::auth::{AdminRole, Permission};
 use rollcall_meta_core::{MetaState, nacos_switches};
 use rollcall_protocol::http::parameters::decode_segment;
 use rollcall_protocol::model::names::DataInfoId;
@@ -187,10 +187,11 @@ impl NamingHandler {
         let name = request.form.value("username").unwrap_or_default();
         let password = self.gateway.form_password(request.form).unwrap_or_default();
         let (token, lifetime) = self.gateway.log_in(request.caller.peer, name, password)?;
+        let role = self.gateway.guard().borrow().keys().find(name).map(|it| it.power());
         let mut response = reply::json(&json!({
             "accessToken": token,
             "tokenTtl": lifetime.as_secs(),
-            "globalAdmin": false,
+            "globalAdmin": role == Some(AdminRole::Administer),
             "username": name,
         }));
         let header = HeaderValue::try_from(format!("Bearer {token}")).ok();

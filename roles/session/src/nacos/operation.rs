@@ -6,11 +6,12 @@ use hyper::header::USER_AGENT;
 use rollcall_cluster::admission::WorkClass;
 use rollcall_core::limits;
 use rollcall_io::http::{HttpRequest, RequestHead};
+use rollcall_protocol::nacos::Form;
 
 use super::config_store::{self, ConfigOperation};
 use super::naming::{self, NamingOperation};
 use super::route_table::find;
-use super::tools::{self, ToolOperation};
+use super::tools::{self, ToolOperation, UserOperation};
 use crate::gateway::HttpWork;
 
 /// An operation in one of the areas of the API.
@@ -19,6 +20,7 @@ pub(super) enum AreaOperation {
     Naming(NamingOperation),
     Tool(ToolOperation),
     Config(ConfigOperation),
+    User(UserOperation),
 }
 
 /// What a method and a path ask for.
@@ -34,13 +36,23 @@ impl NacosOperation {
         let area = find(naming::ROUTES, method, &path)
             .map(AreaOperation::Naming)
             .or_else(|| find(tools::ROUTES, method, &path).map(AreaOperation::Tool))
-            .or_else(|| find(config_store::ROUTES, method, &path).map(AreaOperation::Config));
+            .or_else(|| find(config_store::ROUTES, method, &path).map(AreaOperation::Config))
+            .or_else(|| find(tools::USER_ROUTES, method, &path).map(AreaOperation::User));
         Self { path, area }
     }
 
     /// Whether a route has this method and this path.
     pub(crate) fn is_served(&self) -> bool {
         self.area.is_some()
+    }
+
+    /// The parameters to search for credentials, unless these are all of `form`.
+    #[inline]
+    pub(crate) fn credentials(&self, form: &Form) -> Option<Box<Form>> {
+        match self.area {
+            Some(AreaOperation::User(it)) => Some(Box::new(it.credentials(form))),
+            _ => None,
+        }
     }
 
     /// Whether it is a heartbeat, a health check or a request for the server list, which no load may delay.
@@ -53,7 +65,7 @@ impl NacosOperation {
                 matches!(it, Liveness | Readiness | Status | Metrics | ListServers)
             }
             Some(AreaOperation::Config(it)) => it == ConfigOperation::Health,
-            None => false,
+            Some(AreaOperation::User(_)) | None => false,
         }
     }
 

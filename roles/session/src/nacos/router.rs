@@ -22,6 +22,7 @@ pub(crate) fn allowed_methods(path: &str) -> Option<String> {
     route_table::allowed_methods(naming::ROUTES, path)
         .or_else(|| route_table::allowed_methods(tools::ROUTES, path))
         .or_else(|| route_table::allowed_methods(config_store::ROUTES, path))
+        .or_else(|| route_table::allowed_methods(tools::USER_ROUTES, path))
 }
 
 impl Nacos {
@@ -56,6 +57,9 @@ impl Nacos {
             Some(AreaOperation::Tool(it)) => Box::pin(self.tools.on_request(it, request)).await,
             Some(AreaOperation::Config(it)) => {
                 Box::pin(self.config_store.on_request(it, request)).await
+            }
+            Some(AreaOperation::User(it)) => {
+                Box::pin(self.tools.on_user_request(it, request)).await
             }
             None if unsupported::is_ai_path(request.path) => Ok(self.refuse_ai_request(request)),
             None => Err(Refusal::new(RefusalKind::NotFound, UNSUPPORTED)),

@@ -9,6 +9,7 @@ mod readiness;
 mod responses;
 mod routes;
 mod services;
+mod users;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -30,10 +31,7 @@ use super::versions::NacosHttpResult;
 use crate::gateway::Gateway;
 use responses::Wrapper;
 
-pub(super) use routes::{ROUTES, ToolOperation};
-
-const NO_ADMIN_BY_REQUEST: &str = "unsupported request: a node creates the first user from [access] first_password or first_password_file; \
-    set ROLLCALL__ACCESS__FIRST_PASSWORD or ROLLCALL__ACCESS__FIRST_PASSWORD_FILE on the node";
+pub(super) use routes::{ROUTES, ToolOperation, USER_ROUTES, UserOperation};
 
 /// Serves the requests of tools and operators on one core.
 pub(super) struct ToolHandler {
@@ -56,7 +54,16 @@ impl ToolHandler {
         operation: ToolOperation,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        match self.perform_for_tool(operation, request).await {
+        self.render(request, self.perform_for_tool(operation, request).await)
+    }
+
+    /// Answers the errors for which Nacos has a code of its own.
+    fn render(
+        &self,
+        request: &RoutedRequest<'_>,
+        result: Result<HttpResponse, ToolError>,
+    ) -> Result<HttpResponse, Refusal> {
+        match result {
             Ok(response) => Ok(response),
             Err(ToolError { refusal, code }) => {
                 let api = ToolApi::of_path(request.path);
@@ -93,9 +100,6 @@ impl ToolHandler {
             Status => return respond(self.on_status_request().await?),
             Liveness => return respond(Self::alive(api)),
             Readiness => return respond(self.on_readiness_request(api).await?),
-            CreateAdmin => {
-                return Err(Refusal::new(RefusalKind::Denied, NO_ADMIN_BY_REQUEST).into());
-            }
             CreateNamespace | EditNamespace | RemoveNamespace => {
                 return self.change_namespace(operation, request).await;
             }

@@ -53,6 +53,12 @@ impl NacosPage {
         items.into_iter().skip(skipped).take(self.size)
     }
 
+    /// The fields that precede the items of a page of users, roles or permissions.
+    pub fn fields(self, total: usize) -> Value {
+        let pages = total.div_ceil(self.size.max(1));
+        json!({"totalCount": total, "pageNumber": self.number, "pagesAvailable": pages})
+    }
+
     /// The fields that precede the items of a v3 page. Nacos counts an empty page after a full one.
     pub fn v3_fields(self, total: usize) -> Value {
         let full = total.checked_div(self.size).filter(|_| total > 0);

@@ -91,12 +91,6 @@ async fn commit(
     decide: impl Fn(&MetaState) -> Result<MetaCommand, ToolError>,
 ) -> Result<(), ToolError> {
     let (node, caller) = (context.node, &context.request.caller);
-    let who = match &caller.principal {
-        Some(principal) => format!("key {}", principal.name),
-        None if caller.is_operator => "operator".to_owned(),
-        None => "anonymous".to_owned(),
-    };
-    let who = format!("{who} over {}", caller.protocol.as_str());
     let failure = match settings::update(node, |state| decide(state).map(WriteStep::Finish)).await {
         Ok(Err(full)) if full.refusal.kind == RefusalKind::Busy => {
             node.on_setting_refused();
@@ -106,6 +100,6 @@ async fn commit(
         Err(error) => Some(error.to_refusal(RefusalKind::Unavailable)),
     };
     let why = failure.as_ref().map(|it| it.message.as_str());
-    audit_change(action, params, &who, Some(caller.peer), why);
+    audit_change(action, params, &context.author(), Some(caller.peer), why);
     failure.map_or(Ok(()), |it| Err(it.into()))
 }

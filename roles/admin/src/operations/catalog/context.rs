@@ -40,6 +40,17 @@ impl<'a> Context<'a> {
         }
     }
 
+    /// The caller, as the audit log names it.
+    pub(super) fn author(&self) -> String {
+        let caller = &self.request.caller;
+        let who = match &caller.principal {
+            Some(principal) => format!("key {}", principal.name),
+            None if caller.is_operator => "operator".to_owned(),
+            None => "anonymous".to_owned(),
+        };
+        format!("{who} over {}", caller.protocol.as_str())
+    }
+
     /// Whether the caller may see everything that the admin API shows.
     pub(super) fn sees_all(&self) -> bool {
         let CatalogRequest { caller, guard, .. } = self.request;

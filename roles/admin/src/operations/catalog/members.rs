@@ -1,5 +1,6 @@
 //! The answers about the nodes.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use rollcall_base::messages::catalog::MemberSelection;
@@ -14,7 +15,7 @@ use super::context::{Context, Pieces};
 use crate::node::{AdminNode, ClusterFacts};
 use crate::peer_query::CatalogPeerQuery;
 use crate::queries::copies::CopySources;
-use crate::queries::peers::{ask, peer_queries};
+use crate::queries::peers::{ask, ask_all, peer_queries};
 use crate::queries::scan::unavailable;
 use crate::readiness;
 
@@ -54,6 +55,29 @@ pub(super) async fn catch_up(node: &dyn AdminNode) {
             rt::sleep(limits::CATALOG_RETRY_INTERVAL).await;
         }
     }
+}
+
+/// Waits briefly until the other session nodes have every change that this node has. They check
+/// credentials without catching up, so a login could otherwise miss a user that was just created.
+pub(super) async fn await_peers(node: &dyn AdminNode) {
+    let Some(cluster) = node.cluster() else {
+        return;
+    };
+    let sessions = cluster.nodes.iter().filter(|it| it.roles.session && it.id != cluster.node);
+    let mut behind = BTreeSet::from_iter(sessions.map(|it| it.id));
+    let wait = async {
+        while !behind.is_empty() {
+            for (peer, report) in ask_all(node, |it| behind.contains(&it.id), Report).await {
+                if !report.is_ok_and(|it| it.log_index < cluster.log_index) {
+                    behind.remove(&peer.id);
+                }
+            }
+            if !behind.is_empty() {
+                rt::sleep(limits::CATALOG_RETRY_INTERVAL).await;
+            }
+        }
+    };
+    rt::timeout(limits::CATALOG_CATCH_UP_TIMEOUT, wait).await;
 }
 
 /// The selected nodes. `local` is the address at which the caller reached this one.

@@ -14,7 +14,7 @@ use rollcall_protocol::refusal::Refusal;
 use crate::nacos::http::malformed;
 
 /// The page size of a request that names none.
-const PAGE_SIZE: usize = 100;
+pub(super) const PAGE_SIZE: usize = 100;
 /// The same for the subscribers in v1.
 const SUBSCRIBER_PAGE_SIZE: usize = 1_000;
 

@@ -3,6 +3,7 @@
 use crate::nacos::route_table::Route;
 
 use ToolOperation::*;
+use UserOperation::*;
 
 /// What a request of a tool asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +40,25 @@ pub(in crate::nacos) enum ToolOperation {
     Liveness,
     Readiness,
     Status,
+}
+
+/// What a request about users, roles and permissions asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::nacos) enum UserOperation {
     CreateAdmin,
+    ListUsers,
+    SearchUsers,
+    AddUser,
+    SetPassword,
+    RemoveUser,
+    ListBindings,
+    SearchRoles,
+    Bind,
+    Unbind,
+    ListPermissions,
+    CheckPermission,
+    Grant,
+    Revoke,
 }
 
 #[rustfmt::skip]
@@ -143,9 +162,6 @@ pub(in crate::nacos) static ROUTES: &[Route<ToolOperation>] = &[
     Route::new("GET", "/nacos/v3/admin/core/state/readiness", Readiness),
     Route::new("GET", "/nacos/actuator/health", Status),
     Route::new("GET", "/nacos/v3/admin/core/ops/readiness", Readiness),
-    // The first user, which only the configuration can create.
-    Route::new("POST", "/nacos/v1/auth/users/admin", CreateAdmin),
-    Route::new("POST", "/nacos/v3/auth/user/admin", CreateAdmin),
     // The console API of Nacos 3.
     Route::new("GET", "/nacos/v3/console/core/namespace", GetNamespace),
     Route::new("POST", "/nacos/v3/console/core/namespace", CreateNamespace),
@@ -163,4 +179,37 @@ pub(in crate::nacos) static ROUTES: &[Route<ToolOperation>] = &[
     Route::new("GET", "/nacos/v3/console/ns/service/subscribers", ListSubscribers),
     Route::new("GET", "/nacos/v3/console/ns/service/selector/types", ListSelectors),
     Route::new("GET", "/nacos/v3/console/ns/instance/list", CatalogInstances),
+];
+
+/// They are searched last, so that they cost the requests of SDKs nothing.
+#[rustfmt::skip]
+pub(in crate::nacos) static USER_ROUTES: &[Route<UserOperation>] = &[
+    Route::new("GET", "/nacos/v1/auth/users", ListUsers),
+    Route::new("GET", "/nacos/v1/auth/users/search", SearchUsers),
+    Route::new("POST", "/nacos/v1/auth/users", AddUser),
+    Route::new("PUT", "/nacos/v1/auth/users", SetPassword),
+    Route::new("DELETE", "/nacos/v1/auth/users", RemoveUser),
+    Route::new("GET", "/nacos/v1/auth/roles", ListBindings),
+    Route::new("GET", "/nacos/v1/auth/roles/search", SearchRoles),
+    Route::new("POST", "/nacos/v1/auth/roles", Bind),
+    Route::new("DELETE", "/nacos/v1/auth/roles", Unbind),
+    Route::new("GET", "/nacos/v1/auth/permissions", ListPermissions),
+    Route::new("POST", "/nacos/v1/auth/permissions", Grant),
+    Route::new("DELETE", "/nacos/v1/auth/permissions", Revoke),
+    Route::new("GET", "/nacos/v3/auth/user/list", ListUsers),
+    Route::new("GET", "/nacos/v3/auth/user/search", SearchUsers),
+    Route::new("POST", "/nacos/v3/auth/user", AddUser),
+    Route::new("PUT", "/nacos/v3/auth/user", SetPassword),
+    Route::new("DELETE", "/nacos/v3/auth/user", RemoveUser),
+    Route::new("GET", "/nacos/v3/auth/role/list", ListBindings),
+    Route::new("GET", "/nacos/v3/auth/role/search", SearchRoles),
+    Route::new("POST", "/nacos/v3/auth/role", Bind),
+    Route::new("DELETE", "/nacos/v3/auth/role", Unbind),
+    Route::new("GET", "/nacos/v3/auth/permission/list", ListPermissions),
+    Route::new("GET", "/nacos/v3/auth/permission", CheckPermission),
+    Route::new("POST", "/nacos/v3/auth/permission", Grant),
+    Route::new("DELETE", "/nacos/v3/auth/permission", Revoke),
+    // The first user, which only the configuration can create.
+    Route::new("POST", "/nacos/v1/auth/users/admin", CreateAdmin),
+    Route::new("POST", "/nacos/v3/auth/user/admin", CreateAdmin),
 ];

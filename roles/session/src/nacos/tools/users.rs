@@ -1,0 +1,161 @@
+//! Parses the requests about users, roles and permissions, and checks who sends them.
+
+use rollcall_base::config::MaskedString;
+use rollcall_base::messages::catalog::{CatalogQuery, ToolError};
+use rollcall_base::messages::users::{
+    NameFilter, RolePermission, UserChange, UserQuery, UserRequest, UserRight,
+};
+use rollcall_core::gateway::check_name;
+use rollcall_io::clock::Clock;
+use rollcall_io::http::HttpResponse;
+use rollcall_protocol::nacos::Form;
+use rollcall_protocol::nacos::tools::{NacosPage, ToolApi};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+
+use super::ToolHandler;
+use super::queries::{PAGE_SIZE, required};
+use super::responses::Wrapper;
+use super::routes::UserOperation;
+use crate::nacos::http::{RoutedRequest, malformed};
+
+const NO_ADMIN_BY_REQUEST: &str = "unsupported request: a node creates the first user from [access] first_password or first_password_file; \
+    set ROLLCALL__ACCESS__FIRST_PASSWORD or ROLLCALL__ACCESS__FIRST_PASSWORD_FILE on the node";
+const NO_NACOS_TOKEN: &str =
+    "permission denied: a token that Nacos has issued cannot change a password; log in again";
+
+impl UserOperation {
+    /// The parameters that are credentials. `username` usually names another user here, and a new
+    /// user's password must not count as a wrong guess.
+    pub(in crate::nacos) fn credentials(self, form: &Form) -> Form {
+        let has_login = self != Self::AddUser && form.raw("password").is_some();
+        let login = ["username", "password"].into_iter().filter(|_| has_login);
+        let names = ["Authorization", "authorization", "accessToken"].into_iter().chain(login);
+        Form::new(names.filter_map(|name| Some((name, form.raw(name)?))))
+    }
+}
+
+impl ToolHandler {
+    pub(in crate::nacos) async fn on_user_request(
+        &self,
+        operation: UserOperation,
+        request: &RoutedRequest<'_>,
+    ) -> Result<HttpResponse, Refusal> {
+        self.render(request, self.manage_users(operation, request).await)
+    }
+
+    async fn manage_users(
+        &self,
+        operation: UserOperation,
+        request: &RoutedRequest<'_>,
+    ) -> Result<HttpResponse, ToolError> {
+        let (form, api) = (request.form, ToolApi::of_path(request.path));
+        let right = self.user_right(operation, request)?;
+        let query = parse(operation, form, api)?;
+        let wrapper = match query {
+            UserQuery::Change(_) => Wrapper::rest_in_v1(api),
+            UserQuery::HasPermission(_) => Wrapper::Result,
+            _ => Wrapper::of(api),
+        };
+        let asked = UserRequest { query, right, policy: self.gateway.access.clone() };
+        let body = self.ask_catalog(request, CatalogQuery::Users(Box::new(asked))).await?;
+        Ok(wrapper.body(body).await)
+    }
+
+    fn user_right(
+        &self,
+        operation: UserOperation,
+        request: &RoutedRequest<'_>,
+    ) -> Result<UserRight, Refusal> {
+        if operation == UserOperation::CreateAdmin {
+            return Err(admin_by_request());
+        }
+        let (guard, caller) = (self.gateway.guard().borrow(), request.caller);
+        let is_own_password = operation == UserOperation::SetPassword
+            && guard
+                .key_name(caller.principal.as_ref())
+                .is_some_and(|own| request.form.raw("username") == Some(own));
+        match UserRight::of_administrator(&guard, caller) {
+            Err(_) if is_own_password => {
+                // Anyone who has the signing key of Nacos can make such a token.
+                if self.gateway.has_nacos_token(&request.http.head, request.form) {
+                    return Err(Refusal::new(RefusalKind::Denied, NO_NACOS_TOKEN));
+                }
+                UserRight::of_owner(&guard, caller, Clock::now().wall_ms)
+            }
+            decided => decided,
+        }
+    }
+}
+
+fn admin_by_request() -> Refusal {
+    Refusal::new(RefusalKind::Denied, NO_ADMIN_BY_REQUEST)
+}
+
+fn parse(operation: UserOperation, form: &Form, api: ToolApi) -> Result<UserQuery, ToolError> {
+    use UserOperation::*;
+    let (user, role) = (|| name(form, "username"), || name(form, "role"));
+    let password = |field| required(form, field).map(|it| MaskedString::new(it.to_owned()));
+    let change = |change| Ok(UserQuery::Change(change));
+    // Unlike the other v1 lists, these refuse a page or a size of 0.
+    let page = || NacosPage::from_form(form, ToolApi::V3, PAGE_SIZE).map_err(malformed);
+    match operation {
+        CreateAdmin => Err(admin_by_request().into()),
+        ListUsers => Ok(UserQuery::Users { user: filter(form, "username")?, page: page()? }),
+        ListBindings => Ok(UserQuery::Bindings {
+            role: filter(form, "role")?,
+            user: filter(form, "username")?,
+            page: page()?,
+        }),
+        // v1 has one path for the list and the check.
+        ListPermissions
+            if api == ToolApi::V3
+                || form.raw("search").is_some()
+                || form.raw("resource").is_none() =>
+        {
+            Ok(UserQuery::Permissions { role: filter(form, "role")?, page: page()? })
+        }
+        ListPermissions | CheckPermission => Ok(UserQuery::HasPermission(permission(form)?)),
+        SearchUsers => Ok(UserQuery::UserNames(user()?)),
+        SearchRoles => Ok(UserQuery::RoleNames(role()?)),
+        AddUser => change(UserChange::AddUser { name: user()?, password: password("password")? }),
+        SetPassword => {
+            change(UserChange::SetPassword { name: user()?, password: password("newPassword")? })
+        }
+        RemoveUser => change(UserChange::RemoveUser { name: user()? }),
+        Bind => change(UserChange::Bind { role: role()?, user: user()? }),
+        Unbind if optional(form, "username").is_none() => {
+            change(UserChange::RemoveRole { role: role()? })
+        }
+        Unbind => change(UserChange::Unbind { role: role()?, user: user()? }),
+        Grant => change(UserChange::Grant(permission(form)?)),
+        Revoke => change(UserChange::Revoke(permission(form)?)),
+    }
+}
+
+/// Unlike [`Form::value`], it takes `None` for a name.
+fn optional<'a>(form: &'a Form, parameter: &str) -> Option<&'a str> {
+    form.raw(parameter).filter(|it| !it.trim().is_empty())
+}
+
+fn name(form: &Form, parameter: &str) -> Result<String, ToolError> {
+    let name = required(form, parameter)?;
+    check_name(parameter, name)?;
+    Ok(name.to_owned())
+}
+
+fn filter(form: &Form, parameter: &str) -> Result<NameFilter, ToolError> {
+    let is_blur = form.value("search").is_some_and(|it| it.eq_ignore_ascii_case("blur"));
+    Ok(match optional(form, parameter) {
+        None => NameFilter::Any,
+        Some(_) if is_blur => NameFilter::Wildcard(name(form, parameter)?),
+        Some(_) => NameFilter::Exact(name(form, parameter)?),
+    })
+}
+
+fn permission(form: &Form) -> Result<RolePermission, ToolError> {
+    Ok(RolePermission {
+        role: name(form, "role")?,
+        resource: name(form, "resource")?,
+        action: name(form, "action")?,
+    })
+}
