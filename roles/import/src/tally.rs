@@ -23,10 +23,11 @@ pub(super) enum ItemKind {
     Offline = 5,
     Live = 6,
     Gray = 7,
+    Role = 8,
 }
 
 /// The singular and the plural of each kind.
-const NOUNS: [(&str, &str); 8] = [
+const NOUNS: [(&str, &str); 9] = [
     ("namespace", "Namespaces"),
     ("user", "Users"),
     ("config entry", "Config entries"),
@@ -35,12 +36,14 @@ const NOUNS: [(&str, &str); 8] = [
     ("offline state of", "Offline states"),
     ("instances of", "Live instances"),
     ("gray version", "Gray versions"),
+    ("role", "Roles"),
 ];
 
 /// The kinds of stored data in the order of the summary, each with its name in JSON.
-const STORED_KINDS: [(ItemKind, &str); 7] = [
+const STORED_KINDS: [(ItemKind, &str); 8] = [
     (ItemKind::Namespace, "namespaces"),
     (ItemKind::User, "users"),
+    (ItemKind::Role, "roles"),
     (ItemKind::Config, "configs"),
     (ItemKind::Gray, "grayVersions"),
     (ItemKind::Settings, "serviceSettings"),

@@ -1,4 +1,10 @@
-//! Copies the users of Nacos as access keys, with their password hashes and the permissions of their roles.
+//! Copies the users of Nacos as access keys with their password hashes, and their roles.
+//!
+//! The order keeps every permission in place: missing keys are created, then the roles are stored, and only then
+//! do keys lose the permissions that an import without roles has given them.
+
+mod roles;
+mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -8,22 +14,22 @@ use rollcall_base::admin_client::escaped;
 use rollcall_base::output::{report, warn};
 use rollcall_core::limits;
 use rollcall_core::migration::ledger::CopyMark;
-use rollcall_meta_core::auth::{AdminRole, UserPatterns};
+use rollcall_meta_core::auth::AdminRole;
 use serde_json::{Value, json};
 
 use super::job::ImportJob;
 use super::response::decode;
-use super::response::nacos::{PermissionRow, RoleRow, RowPage, UserRow};
-use super::routes::NacosRoute;
 use super::tally::CopyOutcome;
 use super::tally::ItemKind::User;
 use super::{Fallible, StatusError};
+use roles::{RoleCopier, StoredRoles};
+use tables::UserTables;
 
-const ADMIN_ROLE: &str = "ROLE_ADMIN";
-/// Nacos stores its LDAP users under this prefix, all with the same published password.
-const LDAP_PREFIX: &str = "LDAP_";
 const NO_ADMINISTRATOR: &str = "it is no administrator in Nacos, and has the name of the first user of Rollcall; after the \
                                 import, that key accepts neither the password nor the tokens from Nacos";
+
+/// The keys in Rollcall, by name.
+type Keys<'a> = BTreeMap<&'a str, &'a KeyDescription>;
 
 #[derive(Default)]
 pub(super) struct UserCopier {
@@ -32,6 +38,7 @@ pub(super) struct UserCopier {
     sent: BTreeMap<String, Value>,
     /// The users whose key was removed in Rollcall.
     removed: BTreeSet<String>,
+    roles: RoleCopier,
 }
 
 impl UserCopier {
@@ -44,8 +51,8 @@ impl UserCopier {
         let keys = job.target.keys()?;
         let keys: BTreeMap<_, _> = keys.iter().map(|it| (&*it.access_key, it)).collect();
         if job.source.requires_login(&state)? {
-            match read(job) {
-                Ok(users) => self.copy(job, users, &keys)?,
+            match UserTables::read(job) {
+                Ok(tables) => self.copy(job, &tables, &keys)?,
                 Err(error) => job.tally.record(User, "*", CopyOutcome::of(Err(error))?),
             }
             if !job.args.dry_run && job.target.keys()?.is_empty() {
@@ -65,72 +72,146 @@ impl UserCopier {
         Ok(())
     }
 
-    fn copy(
-        &mut self,
-        job: &ImportJob<'_>,
-        users: BTreeMap<String, Value>,
-        keys: &BTreeMap<&str, &KeyDescription>,
-    ) -> Fallible {
-        let mark = Some(CopyMark { nacos: 0, rollcall: job.version("") });
-        let path =
-            format!("/api/access/import?anyway={}&dryRun={}", job.args.anyway, job.args.dry_run);
-        self.sent.retain(|name, sent| users.get(name) == Some(sent));
+    fn copy(&mut self, job: &ImportJob<'_>, tables: &UserTables, keys: &Keys<'_>) -> Fallible {
+        self.forget_dropped(job, tables);
+        let stored = self.roles.read(job, tables)?;
+        let mut held =
+            stored.as_ref().map(|it| roles::expected(job, tables, it)).unwrap_or_default();
+        let mut early = BTreeMap::new();
+        for (name, user) in &tables.users {
+            // An administrator's key holds all permissions, whatever becomes of the roles.
+            if !keys.contains_key(&**name) || user.is_administrator() {
+                let request = tables.request(name, user, &held);
+                self.copy_user(job, name, &request, keys.contains_key(&**name))?;
+                early.insert(name, request);
+            }
+        }
+        if let Some(stored) = &stored {
+            let current = job.target.keys()?;
+            if current.is_empty() && !job.args.dry_run {
+                return Ok(());
+            }
+            held = self.roles.copy(job, tables, stored, &current)?;
+            if self.done_at.is_none() && !job.args.dry_run {
+                explain_administrators(tables, stored, &current);
+            }
+        }
+        for (name, user) in &tables.users {
+            let request = tables.request(name, user, &held);
+            if early.get(name) != Some(&request) {
+                let exists = keys.contains_key(&**name) || self.sent.contains_key(name);
+                self.copy_user(job, name, &request, exists)?;
+            }
+        }
+        self.roles.finish(job, tables, &stored.unwrap_or_default())?;
+        remove_dropped(job, tables, keys)
+    }
+
+    /// Updates the problems, and forgets the users that Nacos has dropped.
+    fn forget_dropped(&mut self, job: &ImportJob<'_>, tables: &UserTables) {
+        let UserTables { users, user_problems, .. } = tables;
+        job.tally
+            .forget_problems(User, |it| !users.contains_key(it) && !user_problems.contains_key(it));
+        for (label, why) in user_problems {
+            job.tally.set_problem(User, label, Some(why));
+        }
+        self.sent.retain(|name, _| users.contains_key(name));
         for name in std::mem::take(&mut self.removed) {
             if !users.contains_key(&name) {
                 job.tally.forget(User, &name);
             }
         }
-        for (name, user) in &users {
-            if !keys.contains_key(&**name) && job.mark(User, name).is_some() {
-                job.tally.record(User, name, CopyOutcome::Kept);
-                self.removed.insert(name.clone());
-                self.sent.remove(name);
-            } else if !self.sent.contains_key(name) || !keys.contains_key(&**name) {
-                let result = job.target.post(&path, user).and_then(|it| decode(&it)).map(
-                    |data: ImportedKey| {
-                        self.sent.insert(name.clone(), user.clone());
-                        let outcome = match &*data.outcome {
-                            "created" | "updated" => CopyOutcome::Copied,
-                            "unchanged" => CopyOutcome::Unchanged,
-                            // Without a mark, the user is imported once the other key is removed.
-                            _ if data.first_user == Some(true) => {
-                                job.set_mark(User, name, None);
-                                return CopyOutcome::Failed(NO_ADMINISTRATOR.to_owned());
-                            }
-                            _ => return CopyOutcome::conflict(),
-                        };
-                        if data.first_user == Some(true) && data.outcome == "updated" {
-                            warn_about_first_user(name);
-                        }
-                        job.set_mark(User, name, mark);
-                        outcome
-                    },
-                );
-                job.tally.record(User, name, CopyOutcome::of(result)?);
-            }
+    }
+
+    fn copy_user(
+        &mut self,
+        job: &ImportJob<'_>,
+        name: &str,
+        request: &Value,
+        exists: bool,
+    ) -> Fallible {
+        if exists && self.sent.get(name) == Some(request) {
+            return Ok(());
         }
-        // Removing the last key would open the registry.
-        let has_survivor = keys.keys().any(|&name| users.contains_key(name));
-        for (&name, key) in keys.iter().filter(|(name, _)| !users.contains_key(**name)) {
-            let imported = key.credentials.as_ref().filter(|it| it.imported);
-            let Some(credentials) = imported.filter(|_| job.mark(User, name) == mark) else {
-                continue;
+        self.sent.remove(name);
+        if !exists && job.mark(User, name).is_some() {
+            job.tally.record(User, name, CopyOutcome::Kept);
+            self.removed.insert(name.to_owned());
+            return Ok(());
+        }
+        let result = job.target.post(&import_path(job), request).and_then(|it| decode(&it));
+        let result = result.map(|data: ImportedKey| {
+            self.sent.insert(name.to_owned(), request.clone());
+            let outcome = match &*data.outcome {
+                "created" | "updated" => CopyOutcome::Copied,
+                "unchanged" => CopyOutcome::Unchanged,
+                // Without a mark, the user is imported once the other key is removed.
+                _ if data.first_user == Some(true) => {
+                    job.set_mark(User, name, None);
+                    return CopyOutcome::Failed(NO_ADMINISTRATOR.to_owned());
+                }
+                _ => return CopyOutcome::conflict(),
             };
-            if key.shared_with_nacos {
-                unshare_first_user(job, &path, name)?;
-            } else if has_survivor && !credentials.changed_since_import {
-                job.change(&format!("/api/access/remove?name={}", escaped(name)), &Value::Null)?;
-                job.set_mark(User, name, None);
-                job.tally.record(User, name, CopyOutcome::Deleted);
+            if data.first_user == Some(true) && data.outcome == "updated" {
+                warn_about_first_user(name);
             }
-        }
+            job.set_mark(User, name, own_mark(job));
+            outcome
+        });
+        job.tally.record(User, name, CopyOutcome::of(result)?);
         Ok(())
     }
 }
 
+fn own_mark(job: &ImportJob<'_>) -> Option<CopyMark> {
+    Some(CopyMark { nacos: 0, rollcall: job.version("") })
+}
+
+fn import_path(job: &ImportJob<'_>) -> String {
+    format!("/api/access/import?anyway={}&dryRun={}", job.args.anyway, job.args.dry_run)
+}
+
+/// Removes the keys of the users that Nacos has dropped.
+fn remove_dropped(job: &ImportJob<'_>, tables: &UserTables, keys: &Keys<'_>) -> Fallible {
+    let users = &tables.users;
+    // Removing the last key would open the registry.
+    let has_survivor = keys.keys().any(|&name| users.contains_key(name));
+    for (&name, key) in keys.iter().filter(|(name, _)| !users.contains_key(**name)) {
+        let imported = key.credentials.as_ref().filter(|it| it.imported);
+        let Some(credentials) = imported.filter(|_| job.mark(User, name) == own_mark(job)) else {
+            continue;
+        };
+        if key.shared_with_nacos {
+            unshare_first_user(job, name)?;
+        } else if has_survivor && !credentials.changed_since_import {
+            job.change(&format!("/api/access/remove?name={}", escaped(name)), &Value::Null)?;
+            job.set_mark(User, name, None);
+            job.tally.record(User, name, CopyOutcome::Deleted);
+        }
+    }
+    Ok(())
+}
+
+/// Says how an administrator of Nacos gets back the one right that the import does not give it.
+fn explain_administrators(tables: &UserTables, roles: &StoredRoles, keys: &[KeyDescription]) {
+    let administers =
+        |role: &String| roles.get(role).is_some_and(|it| it.may == AdminRole::Administer);
+    let limited = keys.iter().find(|key| {
+        tables.users.get(&key.access_key).is_some_and(|it| it.is_administrator())
+            && key.may == AdminRole::Operate
+            && !key.roles.iter().any(administers)
+    });
+    if let Some(KeyDescription { access_key: name, .. }) = limited {
+        report(&format!(
+            "user {name} has the admin role operate; to let it manage users, run `rollcall access add-role \
+             rollcall-admins --may administer` and `rollcall access bind {name} rollcall-admins`"
+        ));
+    }
+}
+
 /// Ends the password and the tokens of a removed administrator, and keeps the first user.
-fn unshare_first_user(job: &ImportJob<'_>, path: &str, name: &str) -> Fallible {
-    job.change(path, &json!({"name": name, "removed": true}))?;
+fn unshare_first_user(job: &ImportJob<'_>, name: &str) -> Fallible {
+    job.change(&import_path(job), &json!({"name": name, "removed": true}))?;
     job.set_mark(User, name, None);
     job.tally.forget(User, name);
     let label = format!("{name} of Nacos (the first user of Rollcall keeps its own password)");
@@ -143,98 +224,4 @@ fn warn_about_first_user(name: &str) {
         "user {name} is also the first user of Rollcall; after the import, its passwords from Rollcall and from Nacos both \
          have the role administer, until `rollcall access rotate-key {name}` replaces them"
     ));
-}
-
-/// The request that imports each user.
-fn read(job: &ImportJob<'_>) -> Fallible<BTreeMap<String, Value>> {
-    let tables = UserTables {
-        users: job.source.get_all::<RowPage<_>>(NacosRoute::Users, &[])?.page_items,
-        roles: job.source.get_all::<RowPage<_>>(NacosRoute::Roles, &[])?.page_items,
-        permissions: job.source.get_all::<RowPage<_>>(NacosRoute::Permissions, &[])?.page_items,
-    };
-    job.source.check()?;
-    let UserPlan { requests, problems } = tables.plan(job.source.major_version()? >= 3);
-    job.tally.forget_problems(User, |it| !requests.contains_key(it) && !problems.contains_key(it));
-    for (label, why) in problems {
-        job.tally.set_problem(User, &label, Some(why));
-    }
-    Ok(requests)
-}
-
-/// The rows that Nacos has returned.
-struct UserTables {
-    users: Vec<UserRow>,
-    roles: Vec<RoleRow>,
-    permissions: Vec<PermissionRow>,
-}
-
-#[derive(Default)]
-struct UserPlan {
-    requests: BTreeMap<String, Value>,
-    /// The users and permissions that cannot be copied, with the reasons.
-    problems: BTreeMap<String, String>,
-}
-
-impl UserTables {
-    fn plan(mut self, is_nacos_3: bool) -> UserPlan {
-        self.permissions.push(PermissionRow {
-            role: ADMIN_ROLE.to_owned(),
-            resource: "*".to_owned(),
-            action: "rw".to_owned(),
-        });
-        let mut plan = UserPlan::default();
-        for user in &self.users {
-            let (name, mut patterns) = (user.username.as_str(), UserPatterns::default());
-            if name.starts_with(LDAP_PREFIX) {
-                plan.problems.insert(name.to_owned(), "LDAP is not supported".to_owned());
-                continue;
-            }
-            let own = self.roles.iter().filter(|it| it.username == name);
-            let roles = Vec::from_iter(own.map(|it| it.role.as_str()));
-            for permission in roles
-                .iter()
-                .flat_map(|&role| self.permissions.iter().filter(move |it| it.role == role))
-            {
-                let resource = &permission.resource;
-                if let Err(why) = patterns.add(resource, &permission.action, is_nacos_3) {
-                    plan.problems.insert(format!("{name}, permission {resource}"), why.to_string());
-                }
-            }
-            let mut request = json!(patterns);
-            (request["name"], request["passwordHash"]) = (name.into(), (*user.password).into());
-            // As in Nacos, an administrator can take the instances of other users offline.
-            if roles.contains(&ADMIN_ROLE) {
-                request["may"] = json!(AdminRole::Operate);
-            }
-            plan.requests.insert(name.to_owned(), request);
-        }
-        plan
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::response::sample;
-
-    #[test]
-    fn only_an_administrator_may_operate_and_an_ldap_user_is_reported() {
-        let users = [("root", ADMIN_ROLE), ("shop", "apps"), ("LDAP_ann", ADMIN_ROLE)];
-        let tables = UserTables {
-            users: users
-                .map(|(name, _)| sample(json!({"username": name, "password": "hash"})))
-                .into(),
-            roles: users.map(|(name, role)| sample(json!({"username": name, "role": role}))).into(),
-            permissions: vec![sample(
-                json!({"role": "apps", "resource": "prod:*:*", "action": "rw"}),
-            )],
-        };
-
-        let UserPlan { requests, problems } = tables.plan(false);
-
-        assert_eq!(Vec::from_iter(requests.keys()), ["root", "shop"]);
-        assert_eq!(requests["root"]["may"], "operate");
-        assert_eq!(requests["shop"].get("may"), None);
-        assert_eq!(Vec::from_iter(problems.keys()), ["LDAP_ann"]);
-    }
 }

@@ -4,6 +4,7 @@ mod checks;
 mod gray;
 mod guides;
 mod responder;
+mod roles;
 mod stand_in;
 
 use std::process::{Child, Command};

@@ -3,6 +3,7 @@
 
 mod input;
 pub(crate) mod nacos;
+pub(crate) mod nacos_roles;
 mod patterns;
 pub(crate) mod users;
 

@@ -1,5 +1,7 @@
 //! Access keys, roles, and the tokens of Nacos. A response may hold a secret, so no type has `Debug`.
 
+use std::collections::BTreeSet;
+
 use rollcall_meta_core::auth::{AdminRole, Pattern, PatternSet};
 use serde::{Deserialize, Serialize};
 
@@ -82,6 +84,47 @@ pub struct ImportedKey {
     /// Whether the key is that of the first user.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_user: Option<bool>,
+}
+
+/// `/api/access/roles/support`.
+#[derive(Serialize, Deserialize)]
+pub struct RoleSupport {
+    /// Why the cluster cannot store roles, if it cannot.
+    pub refusal: Option<String>,
+}
+
+/// The body of `/api/access/roles/import`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RoleImport {
+    pub name: String,
+    /// Each as `ACTION:RESOURCE`.
+    pub permissions: BTreeSet<String>,
+    pub members: BTreeSet<String>,
+    /// Whether `public` is the default namespace in a resource, as in Nacos 3.
+    pub nacos3: bool,
+    /// Nacos has removed the role.
+    pub removed: bool,
+}
+
+/// The data of `/api/access/roles/import`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ImportedRole {
+    pub outcome: RoleOutcome,
+    /// The members that do not get the role, because their keys were made or changed in Rollcall.
+    pub left_out: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RoleOutcome {
+    Created,
+    Updated,
+    Unchanged,
+    Removed,
+    /// The role was made or changed in Rollcall.
+    Kept,
 }
 
 /// `/api/access/nacos-tokens`.

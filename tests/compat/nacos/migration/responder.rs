@@ -41,17 +41,25 @@ pub(super) struct NacosResponder {
     push_versions: [String; 5],
     /// A part of a request target, and the body that such requests get.
     garbled: Option<(&'static str, &'static str)>,
+    /// The only role of the only user, and the resource that it may read and write.
+    role: (&'static str, Option<&'static str>),
 }
 
 impl NacosResponder {
     pub(super) fn new(release: NacosRelease, node: &Rollcall) -> Self {
+        let is_nacos_3 = matches!(release, NacosRelease::V3 | NacosRelease::V32);
         Self {
             release,
             nacos_port: node.nacos(),
             admin_port: node.addresses.session,
             push_versions: PUSH_SWITCHES.map(|[.., default]| default.to_owned()),
             garbled: None,
+            role: ("apps", Some(if is_nacos_3 { "public:*:*" } else { ":*:*" })),
         }
+    }
+
+    pub(super) fn set_role(&mut self, name: &'static str, resource: Option<&'static str>) {
+        self.role = (name, resource);
     }
 
     pub(super) fn stop_udp_pushes(&mut self) {
@@ -127,13 +135,11 @@ impl NacosResponder {
                 page(&[json!({"username": USER, "password": PASSWORD_HASH})])
             }
             "v1/auth/roles" | "v3/auth/role/list" => {
-                page(&[json!({"username": USER, "role": "apps"})])
+                page(&[json!({"username": USER, "role": self.role.0})])
             }
-            "v1/auth/permissions" => {
-                page(&[json!({"role": "apps", "resource": ":*:*", "action": "rw"})])
-            }
-            "v3/auth/permission/list" => {
-                page(&[json!({"role": "apps", "resource": "public:*:*", "action": "rw"})])
+            "v1/auth/permissions" | "v3/auth/permission/list" => {
+                let row = |it| json!({"role": self.role.0, "resource": it, "action": "rw"});
+                page(self.role.1.map(row).as_slice())
             }
             "v1/ns/operator/switches" | "v3/admin/ns/ops/switches" => self.switches(),
             GRAY => return self.version_by_tag(target),

@@ -94,6 +94,8 @@ pub(super) fn settings() -> Vec<Route> {
             .with_secrets(),
         administer("/api/access/rotate", keys::rotate).with_secrets(),
         administer("/api/access/import", keys::nacos::import).with_secrets().removes(Revoked),
+        administer("/api/access/roles/import", keys::nacos_roles::import).removes(Revoked),
+        get("/api/access/roles/support", keys::nacos_roles::support),
         get("/api/access/nacos-tokens", keys::nacos::show_tokens),
         administer("/api/access/nacos-tokens/accept", keys::nacos::accept_tokens).with_secrets(),
         administer("/api/access/nacos-tokens/refuse", keys::nacos::refuse_tokens).with_secrets(),

@@ -1,0 +1,163 @@
+//! Reads the users, bindings and permissions of Nacos, and makes the requests that import them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rollcall_base::admin_api::access::RoleImport;
+use rollcall_base::messages::users::NACOS_ADMIN_ROLE;
+use rollcall_meta_core::auth::{AdminRole, NacosPermission, UserPatterns};
+use serde_json::{Value, json};
+
+use crate::Fallible;
+use crate::job::ImportJob;
+use crate::response::nacos::{PermissionRow, RoleRow, RowPage, UserRow};
+use crate::routes::NacosRoute;
+
+/// Nacos stores its LDAP users under this prefix, all with the same published password.
+const LDAP_PREFIX: &str = "LDAP_";
+
+/// What Nacos has, as far as it can be copied.
+#[derive(Default)]
+pub(super) struct UserTables {
+    pub(super) users: BTreeMap<String, NacosUser>,
+    /// Without the role of the administrators, whose keys hold their permissions themselves.
+    pub(super) roles: BTreeMap<String, RoleImport>,
+    /// The users that cannot be copied, with the reasons.
+    pub(super) user_problems: BTreeMap<String, String>,
+    /// The same for the permissions of roles.
+    pub(super) role_problems: BTreeMap<String, String>,
+}
+
+pub(super) struct NacosUser {
+    password_hash: String,
+    roles: BTreeSet<String>,
+}
+
+impl NacosUser {
+    pub(super) fn is_administrator(&self) -> bool {
+        self.roles.contains(NACOS_ADMIN_ROLE)
+    }
+}
+
+impl UserTables {
+    pub(super) fn read(job: &ImportJob<'_>) -> Fallible<Self> {
+        let users = job.source.get_all::<RowPage<_>>(NacosRoute::Users, &[])?.page_items;
+        let bindings = job.source.get_all::<RowPage<_>>(NacosRoute::Roles, &[])?.page_items;
+        let permissions = job.source.get_all::<RowPage<_>>(NacosRoute::Permissions, &[])?;
+        job.source.check()?;
+        Ok(Self::new(users, bindings, permissions.page_items, job.source.major_version()? >= 3))
+    }
+
+    fn new(
+        users: Vec<UserRow>,
+        bindings: Vec<RoleRow>,
+        permissions: Vec<PermissionRow>,
+        nacos3: bool,
+    ) -> Self {
+        let mut tables = Self::default();
+        for UserRow { username, password } in users {
+            if username.starts_with(LDAP_PREFIX) {
+                tables.user_problems.insert(username, "LDAP is not supported".to_owned());
+            } else {
+                let user =
+                    NacosUser { password_hash: password.to_string(), roles: BTreeSet::new() };
+                tables.users.insert(username, user);
+            }
+        }
+        // A role exists while it has a binding. Nacos keeps the permissions of a deleted one.
+        for RoleRow { role, username } in bindings {
+            let user = tables.users.get_mut(&username);
+            let is_copied = user.map(|it| it.roles.insert(role.clone())).is_some();
+            if role != NACOS_ADMIN_ROLE {
+                let empty = || RoleImport { name: role.clone(), nacos3, ..RoleImport::default() };
+                let request = tables.roles.entry(role.clone()).or_insert_with(empty);
+                request.members.extend(is_copied.then_some(username));
+            }
+        }
+        for PermissionRow { role, resource, action } in permissions {
+            // Nacos only looks for these letters.
+            let action = String::from_iter("rw".chars().filter(|&it| action.contains(it)));
+            let Some(request) = tables.roles.get_mut(&role).filter(|_| !action.is_empty()) else {
+                continue;
+            };
+            if let Err(why) = NacosPermission::new(&resource, &action, nacos3) {
+                tables
+                    .role_problems
+                    .insert(format!("{role}, permission {resource}"), why.to_owned());
+            } else {
+                request.permissions.insert(format!("{action}:{resource}"));
+            }
+        }
+        tables
+    }
+
+    /// The request that imports a user. Its key gets the permissions of the roles that are not `held` as roles.
+    pub(super) fn request(&self, name: &str, user: &NacosUser, held: &BTreeSet<&str>) -> Value {
+        let mut patterns = UserPatterns::default();
+        let flattened = user.roles.iter().filter(|it| !held.contains(it.as_str()));
+        let flattened = flattened.filter_map(|it| self.roles.get(it));
+        let permissions =
+            flattened.flat_map(|role| role.permissions.iter().map(|it| (&**it, role.nacos3)));
+        for (text, is_nacos_3) in
+            permissions.chain(user.is_administrator().then_some(("rw:*", false)))
+        {
+            let (action, resource) = text.split_once(':').unwrap_or_default();
+            patterns
+                .add(resource, action, is_nacos_3)
+                .expect("only permissions with a translation are kept");
+        }
+        let mut request = json!(patterns);
+        (request["name"], request["passwordHash"]) = (name.into(), (*user.password_hash).into());
+        // As in Nacos, an administrator can take the instances of other users offline.
+        if user.is_administrator() {
+            request["may"] = json!(AdminRole::Operate);
+        }
+        request
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::response::sample;
+
+    fn tables() -> UserTables {
+        let users = [("root", NACOS_ADMIN_ROLE), ("shop", "apps"), ("LDAP_ann", "apps")];
+        let permissions = [("apps", "prod:*:*"), ("apps", "(a):*:*"), ("deleted", "*")];
+        UserTables::new(
+            users.map(|(name, _)| sample(json!({"username": name, "password": "hash"}))).into(),
+            users.map(|(name, role)| sample(json!({"username": name, "role": role}))).into(),
+            permissions
+                .map(|(role, it)| sample(json!({"role": role, "resource": it, "action": "wr"})))
+                .into(),
+            false,
+        )
+    }
+
+    #[test]
+    fn only_an_administrator_may_operate_and_an_ldap_user_is_reported() {
+        let tables = tables();
+        let request = |name| tables.request(name, &tables.users[name], &BTreeSet::new());
+
+        assert_eq!(Vec::from_iter(tables.users.keys()), ["root", "shop"]);
+        assert_eq!(request("root")["may"], "operate");
+        assert_eq!(request("root")["publish"], json!(["*"]));
+        assert_eq!(request("shop").get("may"), None);
+        assert_eq!(Vec::from_iter(tables.user_problems.keys()), ["LDAP_ann"]);
+    }
+
+    #[test]
+    fn a_key_has_the_permissions_of_a_role_only_if_the_role_is_not_held() {
+        let tables = tables();
+        let publish = |held: BTreeSet<&str>| {
+            tables.request("shop", &tables.users["shop"], &held)["publish"].take()
+        };
+
+        assert_eq!(
+            [publish([].into()), publish(["apps"].into())],
+            [json!(["*#@#prod"]), json!([])]
+        );
+        let role = json!({"name": "apps", "permissions": ["rw:prod:*:*"], "members": ["shop"], "nacos3": false, "removed": false});
+        assert_eq!(json!(tables.roles), json!({"apps": role}));
+        assert_eq!(Vec::from_iter(tables.role_problems.keys()), ["apps, permission (a):*:*"]);
+    }
+}
