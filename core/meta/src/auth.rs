@@ -225,7 +225,9 @@ pub struct AccessKeys {
     root: Option<Secret>,
     /// Whether a key is required even while none exists.
     is_required: bool,
-    by_name: BTreeMap<Box<str>, LoadedKey>,
+    by_name: BTreeMap<Box<str>, Arc<LoadedKey>>,
+    /// The roles with which the keys were loaded.
+    roles: Arc<AccessRoles>,
     /// The owner of each key's registrations, and the key's name.
     by_tag: BTreeMap<OwnerTag, (RegistrationOwner, Box<str>)>,
     has_passwords: bool,
@@ -236,6 +238,9 @@ struct LoadedKey {
     key: AccessKey,
     /// Each secret with the MAC that verifies its signatures.
     macs: Vec<(KeySecret, Hmac<Sha256>)>,
+    owner: RegistrationOwner,
+    /// The value from which it was loaded, unless it is only planned.
+    stored: Option<Box<str>>,
 }
 
 impl AccessKeys {
@@ -257,53 +262,67 @@ impl AccessKeys {
     }
 
     /// Returns the keys in the admin settings, or `None` if they are the same as these.
+    ///
+    /// Every data core does this after each change, so it parses only the keys that the change affects.
     pub fn reloaded(&self, settings: &MetaState) -> Option<Self> {
-        let keys = EffectiveKey::all(settings).into_iter();
-        let keys = BTreeMap::from_iter(keys.map(|(name, key)| (name, key.into_key())));
-        let known = self.by_name.iter().map(|(name, it)| (name, &it.key));
-        let nacos_tokens = NacosTokens::find(settings);
-        if known.eq(&keys) && nacos_tokens == self.nacos_tokens {
-            return None;
-        }
-        Some(self.with_keys(keys, nacos_tokens))
+        let roles = settings.roles();
+        let keys = settings.values_in(STORE_GROUP).filter_map(|(id, value)| {
+            let name = AccessKey::is_key_id(id).then(|| id.data_id())?;
+            let known = self.by_name.get(name).filter(|it| {
+                it.stored.as_deref() == Some(value)
+                    && self.roles.permissions_of(name).eq(roles.permissions_of(name))
+            });
+            let loaded = known.cloned().or_else(|| {
+                let key = EffectiveKey::new(name, AccessKey::from_stored(id, value)?, roles);
+                Some(self.load(name, key.into_key(), Some(value)))
+            });
+            Some((name.into(), loaded?))
+        });
+        let (keys, nacos_tokens) = (BTreeMap::from_iter(keys), NacosTokens::find(settings));
+        let is_same = keys.keys().eq(self.by_name.keys())
+            && nacos_tokens == self.nacos_tokens
+            && std::iter::zip(keys.values(), self.by_name.values())
+                .all(|(new, old)| Arc::ptr_eq(new, old) || new.key == old.key);
+        (!is_same).then(|| self.with_keys(keys, Arc::clone(roles), nacos_tokens))
     }
 
     /// Returns these keys with the named ones replaced, or removed.
     #[must_use]
     pub fn edited(&self, edits: &KeyEdits) -> Self {
-        let kept = self.by_name.iter().filter(|(name, _)| !edits.contains_key(*name));
-        let kept = kept.map(|(name, it)| (name.clone(), it.key.clone()));
-        let stored = edits.iter().filter_map(|(name, value)| {
-            Some((name.clone(), serde_json::from_str::<AccessKey>(value.as_deref()?).ok()?))
+        let mut keys = self.by_name.clone();
+        for (name, value) in edits {
+            match value.as_deref().and_then(|it| serde_json::from_str(it).ok()) {
+                Some(key) => keys.insert(name.clone(), self.load(name, key, None)),
+                None => keys.remove(name),
+            };
+        }
+        self.with_keys(keys, Arc::clone(&self.roles), self.nacos_tokens.clone())
+    }
+
+    fn load(&self, name: &str, key: AccessKey, stored: Option<&str>) -> Arc<LoadedKey> {
+        let macs = key.secrets(0).filter_map(|secret| {
+            let mac = keyed_mac(&derive_secret(self.root.as_ref()?, name, secret.born_ms));
+            Some((secret, mac))
         });
-        self.with_keys(kept.chain(stored).collect(), self.nacos_tokens.clone())
+        let macs = macs.collect();
+        let owner = RegistrationOwner::new(name, Some(key.generation()));
+        Arc::new(LoadedKey { key, macs, owner, stored: stored.map(Box::from) })
     }
 
     fn with_keys(
         &self,
-        keys: BTreeMap<Box<str>, AccessKey>,
+        by_name: BTreeMap<Box<str>, Arc<LoadedKey>>,
+        roles: Arc<AccessRoles>,
         nacos_tokens: Option<NacosTokens>,
     ) -> Self {
-        let owners = keys.iter().map(|(name, key)| {
-            let owner = RegistrationOwner::new(name, Some(key.generation()));
-            (owner.tag(), (owner, name.clone()))
-        });
-        let by_tag = owners.collect();
-        let has_passwords = keys.values().any(|key| !key.is_plain());
-        let loaded = keys.into_iter().map(|(name, key)| {
-            let macs = key.secrets(0).filter_map(|secret| {
-                let mac = keyed_mac(&derive_secret(self.root.as_ref()?, &name, secret.born_ms));
-                Some((secret, mac))
-            });
-            let macs = macs.collect();
-            (name, LoadedKey { key, macs })
-        });
+        let owners = by_name.iter().map(|(name, it)| (it.owner.tag(), (it.owner, name.clone())));
         Self {
             root: self.root.clone(),
             is_required: self.is_required,
-            by_name: loaded.collect(),
-            by_tag,
-            has_passwords,
+            by_tag: owners.collect(),
+            has_passwords: by_name.values().any(|it| !it.key.is_plain()),
+            by_name,
+            roles,
             nacos_tokens,
         }
     }

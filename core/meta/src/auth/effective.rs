@@ -19,20 +19,20 @@ impl Deref for EffectiveKey {
 }
 
 impl EffectiveKey {
-    fn new(name: &str, mut key: AccessKey, roles: &AccessRoles) -> Self {
-        let own = Vec::from_iter(roles.names_of(name).filter_map(|it| roles.find(it)));
+    pub(super) fn new(name: &str, mut key: AccessKey, roles: &AccessRoles) -> Self {
+        let own = Vec::from_iter(roles.permissions_of(name));
         if own.is_empty() {
             return Self(key);
         }
         let merged = |permission| {
-            let of_roles = own.iter().flat_map(|it| it.permissions.all_patterns(permission));
+            let of_roles = own.iter().flat_map(|it| it.all_patterns(permission));
             let mut seen = BTreeSet::new();
             let all = key.patterns(permission).iter().chain(of_roles);
             Vec::from_iter(all.filter(|it| seen.insert(*it)).cloned())
         };
         [key.publish, key.subscribe, key.read_config, key.write_config] =
             Permission::ALL.map(merged);
-        key.power = own.iter().map(|it| it.permissions.may).chain([key.power()]).max();
+        key.power = own.iter().map(|it| it.may).chain([key.power()]).max();
         Self(key)
     }
 
@@ -70,7 +70,7 @@ impl EffectiveKey {
             affected_members(settings.roles().find(name), after.as_ref())
         }));
         let edited = (!roles.is_empty()).then(|| settings.roles().edited(roles));
-        let after = edited.as_ref().unwrap_or(settings.roles());
+        let after = edited.as_ref().unwrap_or_else(|| settings.roles());
         let mut edits = KeyEdits::new();
         for name in members.into_iter().filter(|it| !keys.contains_key(&**it)) {
             if let Some(key) = AccessKey::find(settings, &name) {
@@ -161,6 +161,29 @@ mod tests {
         assert!(may_publish(&changed, "ann", "cart", "payroll"));
         assert!(!may_publish(&changed, "ann", "cart", "shop"));
         assert!(!may_publish(&removed, "ann", "cart", "shop"));
+    }
+
+    #[test]
+    fn reloaded_keys_follow_each_change_that_affects_a_member_and_no_other() {
+        let mut settings = after([put_key("ann"), put_key("bob")]);
+        let mut keys = AccessKeys::new(None);
+        keys.reload(&settings);
+        for (command, is_change) in [
+            (put_role("team", "shop:*:*", &[], 1), false),
+            (put_role("team", "shop:*:*", &["ann"], 2), true),
+            (put_role("team", "payroll:*:*", &["ann"], 3), true),
+            (put_role("same", "payroll:*:*", &["ann"], 1), false),
+            (put_role("team", "payroll:*:*", &["bob"], 4), true),
+            (MetaCommand::Remove { data_info_id: AccessRole::id("same"), version: 1 }, true),
+        ] {
+            settings.apply(command).unwrap();
+
+            assert_eq!(keys.reloaded(&settings).is_some(), is_change);
+            keys.reload(&settings);
+            for (name, key) in EffectiveKey::all(&settings) {
+                assert_eq!(keys.find(&name), Some(&*key));
+            }
+        }
     }
 
     #[test]

@@ -186,6 +186,11 @@ impl AccessRoles {
         self.by_name.is_empty()
     }
 
+    /// The permissions of the roles that list this key.
+    pub fn permissions_of(&self, user: &str) -> impl Iterator<Item = &RolePermissions> {
+        self.names_of(user).filter_map(|name| Some(&self.find(name)?.permissions))
+    }
+
     /// The names of the roles that list this key, in order.
     pub fn names_of<'a>(&'a self, user: &str) -> impl Iterator<Item = &'a str> + use<'a> {
         self.by_member.get(user).into_iter().flatten().map(|name| &**name)

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use super::{MetaState, Provided, Quota};
 use crate::limits::ValueAmount;
@@ -26,7 +26,7 @@ struct Groups {
     /// The persistent instances by the hash of their address. Only the start of a range has no id.
     addresses: BTreeSet<(u64, Option<DataInfoId>)>,
     /// Parsed on the first use after a role has changed.
-    roles: OnceLock<AccessRoles>,
+    roles: OnceLock<Arc<AccessRoles>>,
 }
 
 /// What is stored of one kind.
@@ -181,8 +181,8 @@ impl MetaState {
     }
 
     /// All roles and their members.
-    pub fn roles(&self) -> &AccessRoles {
-        self.index().roles.get_or_init(|| AccessRoles::read(self.values_in(STORE_GROUP)))
+    pub fn roles(&self) -> &Arc<AccessRoles> {
+        self.index().roles.get_or_init(|| Arc::new(AccessRoles::read(self.values_in(STORE_GROUP))))
     }
 
     pub(super) fn usage(&self, quota: Quota) -> &QuotaUsage {
