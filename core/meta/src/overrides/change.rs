@@ -1,6 +1,6 @@
 //! Decides who may change an override, and what results from the change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::limits;
@@ -46,8 +46,10 @@ pub enum OverrideRefusal {
     /// The address has neither an instance nor an override.
     #[error("no instance is registered at this address")]
     NoInstance,
-    /// Only other keys have registered the address.
-    #[error("permission denied: another access key has registered this instance")]
+    /// Only keys outside the author's team have registered the address.
+    #[error(
+        "permission denied: another access key has registered this instance, and no role lets both keys publish its service"
+    )]
     OtherOwner,
     /// The change pins, or the override is pinned, and its author is no operator.
     #[error("permission denied: only an operator can pin an override or change a pinned one")]
@@ -128,6 +130,17 @@ impl Override {
         change: &OverrideChange,
         present: &[Registration],
     ) -> Result<Self, OverrideRefusal> {
+        self.changed_in_team(author, &BTreeSet::new(), change, present)
+    }
+
+    /// Like [`Self::changed`], for an author that also acts for the keys in `team`.
+    pub fn changed_in_team(
+        &self,
+        author: &Author,
+        team: &BTreeSet<OwnerTag>,
+        change: &OverrideChange,
+        present: &[Registration],
+    ) -> Result<Self, OverrideRefusal> {
         change.validate()?;
         let own = match author {
             Author::Operator => return self.changed_by_operator(change, present),
@@ -138,7 +151,8 @@ impl Override {
             return Err(OverrideRefusal::Pinned);
         }
         let (mut next, mut is_entitled) = (self.clone(), false);
-        for owner in own.into_iter().chain([Scope::Keyless]) {
+        let others = team.iter().map(|it| Scope::Owner(*it)).filter(|it| Some(*it) != own);
+        for owner in own.into_iter().chain(others).chain([Scope::Keyless]) {
             // An instance that is restarting is gone, but its override can still be changed.
             let recorded = self.entries().iter().flat_map(|it| &it.registrations);
             let mut known = present.iter().chain(recorded);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ANONYMOUS, AdminRole, ImportState, Pattern, Permission, STORE_GROUP, UserPatterns};
-use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::names::{DataInfoId, OwnerTag};
 
 /// The first link protocol whose nodes know roles.
 pub const ROLE_PROTOCOL: u8 = 13;
@@ -189,6 +189,16 @@ impl AccessRoles {
     /// The permissions of the roles that list this key.
     pub fn permissions_of(&self, user: &str) -> impl Iterator<Item = &RolePermissions> {
         self.names_of(user).filter_map(|name| Some(&self.find(name)?.permissions))
+    }
+
+    /// The keys that share a role with this key which may publish the service. People and their
+    /// applications have different keys, so each of them may override the instances of all.
+    pub fn team_of(&self, user: &str, service: &DataInfoId) -> BTreeSet<OwnerTag> {
+        let roles = self.names_of(user).filter_map(|name| self.find(name));
+        let publishing = roles.filter(|role| {
+            role.permissions.all_patterns(Permission::Publish).any(|it| it.covers(service))
+        });
+        publishing.flat_map(|role| &role.members).map(|name| OwnerTag::of(name)).collect()
     }
 
     /// The names of the roles that list this key, in order.

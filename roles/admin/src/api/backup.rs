@@ -1,5 +1,6 @@
 //! Backup and restore of the operator settings and the config entries as one JSON document.
 
+mod bindings;
 mod logins;
 pub mod preview;
 mod retained;
@@ -69,6 +70,8 @@ struct BackupValue {
     /// The lowest version to store. Only a value from another registry has one.
     #[serde(default)]
     version: i64,
+    #[serde(default)]
+    roles: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -88,20 +91,24 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
         })?;
     }
     let configs = included_configs(node, call)?;
-    let (values, clients) = {
+    let (values, clients, roles) = {
         let meta = node.meta();
-        (stored_values(&meta), disabled_clients(&meta))
+        (stored_values(&meta), disabled_clients(&meta), Arc::clone(meta.roles()))
     };
     let sees_hashes = call.admin_role == AdminRole::Administer;
     let values = values.into_iter().filter_map(move |(id, data)| {
         let data = if sees_hashes { data } else { public_value(&id, &data)? };
         Some((id, data))
     });
-    let values = values.map(|(id, data)| StoredValue {
+    let values = values.map(move |(id, data)| StoredValue {
         data_id: id.data_id().to_owned(),
         instance_id: id.instance_id().to_owned(),
         group: id.group().to_owned(),
         data: data.to_string(),
+        roles: match AccessKey::is_key_id(&id) {
+            true => roles.names_of(id.data_id()).map(str::to_owned).collect(),
+            false => Vec::new(),
+        },
     });
     let clients = clients
         .into_iter()
@@ -281,9 +288,14 @@ fn commands(
     let hides_hashes = call.params.boolean("hidesHashes")?.unwrap_or_default()
         || backup.values.iter().flatten().any(|it| hides_hash(&it.group, &it.data));
     let (state, mut commands) = (node.meta(), Vec::new());
+    let mut other_holders = BTreeMap::new();
     for mut value in backup.values.unwrap_or_default() {
         let id = DataInfoId::new(&value.data_id, &value.instance_id, &value.group);
+        let saved = AccessKey::from_stored(&id, &value.data);
         value.data = keys::restored_value(node, &id, value.data, hides_hashes);
+        if saved.is_some_and(|saved| bindings::changes_holder(&state, &id, &saved, &value.data)) {
+            other_holders.insert(value.data_id, value.roles);
+        }
         let before = state.provided(&id);
         // Each cluster has its own records, but an earlier release includes them in a backup.
         if is_record(&id) || before.is_some_and(|it| it.value.as_deref() == Some(&*value.data)) {
@@ -294,6 +306,8 @@ fn commands(
         let version = meta::clock_version(node).max(min_version).max(value.version);
         commands.push(meta::put_command(id, version, value.data.into())?);
     }
+    let unbindings = bindings::unbind(&state, &other_holders, &commands);
+    commands.splice(..0, unbindings);
     for [data_id, instance_id, group] in &backup.removed_values {
         let data_info_id = DataInfoId::new(data_id, instance_id, group);
         if let Some(stored) = state.provided(&data_info_id).filter(|_| !is_record(&data_info_id)) {

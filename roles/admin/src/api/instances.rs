@@ -23,7 +23,7 @@ use crate::operations::overrides;
 use crate::peer_query::ServiceScope;
 
 const NOT_OWN: ApiError = ApiError::Forbidden {
-    why: "permission denied: only an operator can change an instance that another access key has registered, pin an override, or change a pinned one",
+    why: "permission denied: only an operator can change an instance that another access key has registered (unless a role lets both keys publish its service), pin an override, or change a pinned one",
 };
 
 /// What to do with the override of an instance.

@@ -23,7 +23,7 @@ use serde_json::json;
 
 use super::{ApiCall, centers, meta, openness};
 use crate::node::AdminNode;
-use crate::operations::access::{checks, effects, plan};
+use crate::operations::access::{self, checks, effects, plan};
 use crate::operations::settings;
 
 /// Whether a request changes a key.
@@ -259,13 +259,16 @@ pub(crate) async fn remove(
     let data_info_id = AccessKey::id(name);
     let remove =
         MetaCommand::Remove { version: meta::next_version(node, &data_info_id), data_info_id };
-    let mut commands = vec![remove];
-    commands.extend(plan::unbind_all(&node.meta(), name));
+    let commands = vec![remove];
     let warnings = Vec::from_iter(last_administrator_warning(node, &commands));
     if request == KeyRequest::Preview {
         return Ok(preview(node, call, &commands, warnings).await);
     }
-    openness::apply_with_effects(node, &call.access, commands, None, warnings, Vec::new()).await
+    let removed =
+        openness::apply_with_effects(node, &call.access, commands, None, warnings, Vec::new());
+    let response = removed.await?;
+    access::forget_bindings(node, name).await;
+    Ok(response)
 }
 
 /// The commands for keys only warn, because scripts rely on their exit codes.

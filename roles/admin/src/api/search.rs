@@ -35,7 +35,7 @@ pub(crate) async fn services(
     RowResponse::respond(node, async move |out| {
         let node = Rc::clone(&out.node);
         let listing = ServiceListing::find(&*node, &search).await?;
-        let (totals, silent) = (listing.totals, labels(&listing.silent));
+        let (totals, silent) = (listing.totals, labels(&*node, &listing.silent));
         let envelope = Envelope::of(&ServiceList { services: Vec::new(), totals, silent });
         out.raw(&envelope.head).await;
         for (number, service) in listing.services.iter().enumerate() {
@@ -86,7 +86,7 @@ pub(crate) async fn registrations(
     }
     Ok(reply::json(&RegistrationList {
         registrations: found.into_values().collect(),
-        silent: labels(&scan.into_silent()),
+        silent: labels(node, &scan.into_silent()),
     }))
 }
 
@@ -114,7 +114,7 @@ pub(crate) async fn clients(
             write_client(out, std::mem::replace(&mut separator, ","), &name, &row).await
         };
         search_rows(&mut scan, ScanTable::Connections, &filter, each).await?;
-        let silent = labels(&scan.into_silent());
+        let silent = labels(&*node, &scan.into_silent());
         out.raw(&Envelope::of(&ClientList { clients: Vec::new(), silent }).tail).await;
         Ok(())
     })
@@ -136,6 +136,9 @@ async fn write_client(
     out.check()
 }
 
-fn labels(nodes: &[NodeRecord]) -> Vec<String> {
-    nodes.iter().map(NodeRecord::label).collect()
+/// A caller without an admin role gets no address of a node.
+fn labels(node: &dyn AdminNode, nodes: &[NodeRecord]) -> Vec<String> {
+    let label =
+        |it: &NodeRecord| if node.scope().is_some() { it.name.to_string() } else { it.label() };
+    nodes.iter().map(label).collect()
 }

@@ -8,12 +8,15 @@ pub(crate) mod effects;
 mod error;
 pub(crate) mod plan;
 
+use std::convert::Infallible;
+
 use rollcall_base::auth::passwords::{hash_password, matches_hash};
 use rollcall_base::config::MaskedString;
 use rollcall_base::config::password_text::check_password;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::ApiError;
 use rollcall_cluster::link::Secret;
+use rollcall_core::gateway::stored::WriteStep;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::auth::{NacosPermission, PasswordHash, RolePermissions, password_salt};
@@ -106,7 +109,7 @@ pub async fn change(
         }
         AccessChange::RemoveUser { name } => {
             writer.commit(&|meta| plan::remove_user(meta, name)).await?;
-            writer.commit(&|meta| Ok(plan::clear_stale_bindings(meta, name))).await?;
+            forget_bindings(node, name).await;
         }
         AccessChange::SetPassword { name, password } => {
             let (root, hash) = writer.hash(name, password).await?;
@@ -133,6 +136,18 @@ pub async fn change(
         }
     }
     Ok(writer.finish())
+}
+
+/// Removes the name of a removed key from its roles. A failure is harmless: the name grants nothing, and
+/// is removed before another key gets it.
+pub(crate) async fn forget_bindings(node: &dyn AdminNode, name: &str) {
+    let next_step = |meta: &MetaState| {
+        let next = plan::clear_stale_bindings(meta, name).pop();
+        Ok::<_, Infallible>(next.map_or(WriteStep::Done, WriteStep::Prepare))
+    };
+    if !plan::clear_stale_bindings(&node.meta(), name).is_empty() {
+        let _ = settings::update(node, next_step).await;
+    }
 }
 
 /// Commits the steps of one change, and collects their effects.
@@ -172,7 +187,16 @@ impl<'a> AccessWriter<'a> {
                 self.outcome.cut_offs.extend(clients.lines("would cut off"));
                 return Ok(());
             }
+            let is_guarded =
+                !self.options.anyway && checks::changes_administrator(&node.meta(), &commands);
+            let undo = plan::reversal(&node.meta(), if is_guarded { &commands } else { &[] });
             if self.propose(commands).await? {
+                // Two changes of different values can each remove the other's last administrator. The
+                // later one sees that only here.
+                if is_guarded && !checks::has_administrator(&node.meta()) {
+                    self.propose(undo).await?;
+                    return Err(AccessError::LastAdministrator);
+                }
                 self.outcome.cut_offs.extend(clients.lines("cuts off"));
                 return Ok(());
             }

@@ -5,19 +5,21 @@
 
 mod listing;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::rc::Rc;
 
 use rollcall_cluster::history::Cause;
-use rollcall_core::gateway::{Caller, Protocol};
+use rollcall_core::gateway::{Caller, Principal, Protocol};
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
+use rollcall_meta_core::auth::AccessKey;
 use rollcall_meta_core::overrides::{
     self, Author, EffectiveInstance, Ending, Override, OverrideChange, OverrideRefusal,
 };
 use rollcall_meta_core::{MetaCommand, MetaState, RegistrationSide};
 use rollcall_protocol::instance_text::{Edits, InstanceAddress};
-use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::names::{DataInfoId, OwnerTag};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::audit::audit_change;
@@ -57,7 +59,7 @@ pub(crate) async fn change(
         occupancy.has_room &= has_room(node, service, added_bytes).await;
     }
     let id = overrides::id(service, address);
-    let decide = |settings: &MetaState| decide(settings, caller, &id, change, &occupancy);
+    let decide = |settings: &MetaState| decide(settings, caller, service, &id, change, &occupancy);
     // The note needs the override as it was just before the change.
     let writes = matches!(decide(&node.meta()), Ok(Some(_)));
     if !writes {
@@ -169,12 +171,14 @@ pub async fn instances_of(
 fn decide(
     settings: &MetaState,
     caller: &Caller,
+    service: &DataInfoId,
     id: &DataInfoId,
     change: &OverrideChange,
     occupancy: &Occupancy,
 ) -> Result<Option<MetaCommand>, Refusal> {
     let stored = Override::load(settings, id);
-    let next = stored.changed(&author(caller), change, &occupancy.registrations);
+    let team = team(settings, caller, service);
+    let next = stored.changed_in_team(&author(caller), &team, change, &occupancy.registrations);
     let next = next.map_err(refusal)?;
     if !occupancy.has_room && next.metadata_bytes() > stored.metadata_bytes() {
         let message = "with this metadata, the list of the service would exceed its size limit; \
@@ -219,6 +223,20 @@ pub(crate) fn check_client(settings: &MetaState, client: IpAddr) -> Result<(), R
         return Err(Refusal::new(RefusalKind::Denied, message));
     }
     Ok(())
+}
+
+/// The other keys whose instances of a service the caller may change.
+fn team(settings: &MetaState, caller: &Caller, service: &DataInfoId) -> BTreeSet<OwnerTag> {
+    let Some(Principal { name, generation, .. }) = &caller.principal else {
+        return BTreeSet::new();
+    };
+    // A connection can outlast its key, and another key can then have the name.
+    match AccessKey::find(settings, name) {
+        Some(key) if generation.is_none_or(|it| key.has_generation(it)) => {
+            settings.roles().team_of(name, service)
+        }
+        _ => BTreeSet::new(),
+    }
 }
 
 fn author(caller: &Caller) -> Author {

@@ -18,6 +18,9 @@ pub struct StoredValue {
     pub instance_id: String,
     pub group: String,
     pub data: String,
+    /// The roles that list this key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub roles: Vec<String>,
 }
 
 impl StoredValue {

@@ -156,3 +156,82 @@ fn a_backup_restores_roles_with_their_members() {
     assert_eq!(roles(&fresh), roles(&node));
     assert!(may_publish(&fresh, &ann, "cart") && !may_publish(&fresh, &ann, "other"));
 }
+
+#[test]
+fn a_restored_user_inherits_no_role_of_a_later_user_with_its_name() {
+    let node = Rollcall::start(1);
+    add_key(&node, "other", &["--may", "administer"]);
+    ok(&node, "add-role shop");
+    add_key(&node, "ann", &[]);
+    ok(&node, "bind ann shop");
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("backup.json");
+    Cli::line("backup").arg(&file).at(node.addresses.meta).ok();
+    ok(&node, "remove-user ann");
+    ok(&node, "add-role admins --may administer");
+    Key::add_user(&node, "ann", &["--role", "admins", "--role", "shop"]);
+
+    let dry_run = Cli::line("restore --dry-run").arg(&file).at(node.addresses.meta).ok();
+    Cli::line("restore").arg(&file).at(node.addresses.meta).ok();
+
+    assert!(dry_run.contains("unbinds ann"), "{dry_run}");
+    let members = [0, 1].map(|index| roles(&node)[index]["members"].take());
+    assert_eq!(members, [json!([]), json!(["ann"])]);
+}
+
+#[test]
+fn keys_of_one_role_can_be_removed_at_once() {
+    let node = Rollcall::start(1);
+    add_key(&node, "other", &[]);
+    ok(&node, "add-role shop");
+    let names = Vec::from_iter((0..6).map(|number| format!("app-{number}")));
+    for name in &names {
+        add_key(&node, name, &[]);
+        ok(&node, &format!("bind {name} shop"));
+    }
+
+    let replies = concurrently(&names, |name| {
+        http::post(node.addresses.meta, &format!("/api/access/remove?name={name}"), "").json()
+    });
+
+    assert!(replies.iter().all(|it| it["success"] == true), "{replies:?}");
+    assert!(!http::get(node.addresses.meta, "/api/operators").body.contains("app-"));
+}
+
+#[test]
+fn two_administrators_that_are_removed_at_once_leave_one() {
+    let node = Rollcall::start(1);
+    add_key(&node, "app", &[]);
+    for _ in 0..3 {
+        let names = ["ann", "bob"];
+        names.iter().for_each(|name| drop(add_key(&node, name, &["--may", "administer"])));
+
+        concurrently(names, |name| {
+            http::post(node.addresses.meta, &format!("/api/access/users/remove?name={name}"), "")
+        });
+
+        assert!(run_access_ok(&node, &["list"]).contains("administer"));
+    }
+}
+
+#[test]
+fn only_a_role_that_may_publish_lets_its_members_take_each_others_instances_offline() {
+    let node = Rollcall::with(Options::cores(1).with_nacos());
+    let (app, ann) = (Key::add(&node, "app", ALL), Key::add(&node, "ann", ALL));
+    assert!(may_publish(&node, &app, "cart"));
+    ok(&node, "add-role shop --subscribe * --publish other");
+    ok(&node, "bind app shop");
+    ok(&node, "bind ann shop");
+    let take_offline = || {
+        let headers = format!("{}Content-Type: application/json\r\n", ann.bearer());
+        let path = "/v1/services/cart/10.0.0.7:80/override";
+        http::send(node.nacos(), "PUT", path, &headers, r#"{"enabled":false}"#).status
+    };
+    eventually("the instance is listed", || listed(&node, &ann, "cart").len() == 1);
+    assert_eq!(take_offline(), 403);
+
+    ok(&node, "add-role shop --publish cart");
+
+    assert_eq!(take_offline(), 200);
+    eventually("the instance is offline", || listed(&node, &ann, "cart").is_empty());
+}

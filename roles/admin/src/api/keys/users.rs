@@ -98,6 +98,9 @@ fn read_change(
     };
     Ok(match request {
         UserRequest::AddUser => {
+            if text("name")?.contains(':') {
+                warnings.push("a user with a colon in its name can use the console and the SDKs, but not the commands".to_owned());
+            }
             let roles = all(call, "role").map(str::to_owned).collect();
             AccessChange::AddUser { name: text("name")?, password: password()?, roles }
         }

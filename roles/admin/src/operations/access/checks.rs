@@ -79,25 +79,32 @@ pub(super) fn check(
     }
 }
 
+fn administers(name: &str, key: &AccessKey) -> bool {
+    key.power() == AdminRole::Administer && name != ANONYMOUS && !key.lacks_hash()
+}
+
+/// Whether some key can administer the cluster.
+pub(super) fn has_administrator(meta: &MetaState) -> bool {
+    EffectiveKey::all(meta).iter().any(|(name, key)| administers(name, key))
+}
+
+/// Whether the commands affect a key that can administer the cluster.
+pub(super) fn changes_administrator(meta: &MetaState, commands: &[MetaCommand]) -> bool {
+    let edits = EffectiveKey::edits(meta, commands);
+    edits.keys().any(|it| EffectiveKey::find(meta, it).is_some_and(|key| administers(it, &key)))
+}
+
 /// Whether some key can administer the cluster before the commands, and none after them.
 pub(crate) fn removes_last_administrator(meta: &MetaState, commands: &[MetaCommand]) -> bool {
-    let administers = |name: &str, key: &AccessKey| {
-        key.power() == AdminRole::Administer && name != ANONYMOUS && !key.lacks_hash()
-    };
+    if !changes_administrator(meta, commands) {
+        return false;
+    }
     let edits = EffectiveKey::edits(meta, commands);
-    let had_one = edits
-        .keys()
-        .any(|it| EffectiveKey::find(meta, it).is_some_and(|key| administers(it, &key)));
-    let keeps_one = || {
-        edits.iter().any(|(name, value)| {
-            edited_key(name, value.as_deref()).is_some_and(|key| administers(name, &key))
-        })
-    };
-    let has_another = || {
-        let all = EffectiveKey::all(meta);
-        all.iter().any(|(name, key)| !edits.contains_key(name) && administers(name, key))
-    };
-    had_one && !keeps_one() && !has_another()
+    let keeps_one = edits.iter().any(|(name, value)| {
+        edited_key(name, value.as_deref()).is_some_and(|key| administers(name, &key))
+    });
+    let all = EffectiveKey::all(meta);
+    !keeps_one && !all.iter().any(|(name, key)| !edits.contains_key(name) && administers(name, key))
 }
 
 fn removes_last_key(meta: &MetaState, commands: &[MetaCommand]) -> bool {

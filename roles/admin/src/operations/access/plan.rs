@@ -48,7 +48,7 @@ pub(crate) fn put_key(meta: &MetaState, name: &str, key: &AccessKey) -> MetaComm
     }
 }
 
-fn role_command(meta: &MetaState, name: &str, role: &AccessRole) -> MetaCommand {
+pub(crate) fn role_command(meta: &MetaState, name: &str, role: &AccessRole) -> MetaCommand {
     let data_info_id = AccessRole::id(name);
     let version = next_version(meta, &data_info_id);
     MetaCommand::Put { version, data_info_id, value: role.value() }
@@ -89,6 +89,16 @@ fn put_changed_role(meta: &MetaState, name: &str, mut role: AccessRole) -> Plan 
 fn remove(meta: &MetaState, data_info_id: DataInfoId) -> MetaCommand {
     let version = meta.provided(&data_info_id).map_or(0, |it| it.version);
     MetaCommand::Remove { data_info_id, version }
+}
+
+/// The commands that bring back what these commands replace, unless a further change comes between.
+pub(super) fn reversal(meta: &MetaState, commands: &[MetaCommand]) -> Vec<MetaCommand> {
+    let puts = commands.iter().filter_map(|command| {
+        let id = command.value_id()?;
+        let (value, version) = (meta.value(id)?.into(), next_version(meta, id).saturating_add(1));
+        Some(MetaCommand::Put { data_info_id: id.clone(), version, value })
+    });
+    puts.collect()
 }
 
 fn user(meta: &MetaState, name: &str) -> Result<AccessKey, AccessError> {
