@@ -16,7 +16,7 @@ const TOKEN: &str = "a-token-nobody-guesses";
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
 /// Every command that uses the admin API. `SELF` stands for the address of the server under test, and other words in capitals for the files that `run` writes.
-const ADMIN_COMMANDS: [&str; 54] = [
+const ADMIN_COMMANDS: [&str; 62] = [
     "status",
     "status --json",
     "status --wait 0",
@@ -52,6 +52,14 @@ const ADMIN_COMMANDS: [&str; 54] = [
     "access accept-nacos-tokens --key-file KEY --until 1h",
     "access refuse-nacos-tokens",
     "access list",
+    "access list-roles",
+    "access add-user ann --password-file KEY",
+    "access reset-password ann --password-file KEY",
+    "access remove-user ann",
+    "access add-role shop",
+    "access remove-role shop",
+    "access bind ann shop",
+    "access unbind ann shop",
     "instance overrides",
     "config get a",
     "config set a 1",

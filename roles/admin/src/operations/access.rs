@@ -46,6 +46,13 @@ pub enum AccessChange {
         name: String,
         password: MaskedString,
     },
+    /// Like `SetPassword`, for a user who has proved that it holds the secret with this time. It is
+    /// refused if that secret is replaced first, so that it cannot undo a reset.
+    SetOwnPassword {
+        name: String,
+        password: MaskedString,
+        born_ms: u64,
+    },
     /// Creates a role or replaces its permissions.
     SetRole {
         name: String,
@@ -114,6 +121,14 @@ pub async fn change(
         AccessChange::SetPassword { name, password } => {
             let (root, hash) = writer.hash(name, password).await?;
             let plan = |meta: &_| plan::set_password(meta, name, &hash, root, node.wall_ms());
+            writer.commit(&plan).await?;
+        }
+        AccessChange::SetOwnPassword { name, password, born_ms } => {
+            let (root, hash) = writer.hash(name, password).await?;
+            let plan = |meta: &_| {
+                plan::check_secret(meta, name, *born_ms)?;
+                plan::set_password(meta, name, &hash, root, node.wall_ms())
+            };
             writer.commit(&plan).await?;
         }
         AccessChange::SetRole { name, permissions } => {

@@ -3,6 +3,7 @@
 use hyper::header::SET_COOKIE;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult};
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::auth::AccessKey;
 
 use super::AdminServer;
 use crate::api::ApiCall;
@@ -35,6 +36,7 @@ async fn try_change(
     settings::require_current(node).await?;
     let (name, chosen) = (password::owner(context)?, password::new_password(&fields)?);
     let current = fields.raw("currentPassword").unwrap_or_default();
+    let born_ms = AccessKey::find(&node.meta(), name).map_or(0, |key| key.born_ms);
     let login = Login { name, password: current, peer: call.request.peer };
     if !login.is_current(node, policy).await.map_err(|wait| ApiError::TooManyAttempts { wait })? {
         return Err(ApiError::Forbidden { why: "the current password is wrong" });
@@ -42,7 +44,8 @@ async fn try_change(
     if chosen.matches(current) {
         return Err(ApiError::Invalid { why: "the new password is the current one".to_owned() });
     }
-    let change = AccessChange::SetPassword { name: name.into(), password: chosen.clone() };
+    let change =
+        AccessChange::SetOwnPassword { name: name.into(), password: chosen.clone(), born_ms };
     let options = ChangeOptions { is_dry_run: false, anyway: false };
     let outcome = access::change(node, policy, &change, options).await?;
 

@@ -303,7 +303,9 @@ impl ClusterMember {
                 }
                 batch.is_retry |= result.outcome == Err(NotCommitted::Unknown);
             }
-            if !is_lost || Clock::monotonic().since(started_at) >= ADMIN_COMMAND_TIMEOUT {
+            // While nodes lack CPU, a lost leader is replaced this much later.
+            let timeout = ADMIN_COMMAND_TIMEOUT + self.local.timeout_extension();
+            if !is_lost || Clock::monotonic().since(started_at) >= timeout {
                 return result;
             }
             rt::sleep(limits::PROPOSAL_RETRY).await;

@@ -152,6 +152,13 @@ pub(super) fn remove_user(meta: &MetaState, name: &str) -> Plan {
     Ok(vec![remove(meta, AccessKey::id(name))])
 }
 
+/// Checks that the user's current secret is the one with this time.
+pub(super) fn check_secret(meta: &MetaState, name: &str, born_ms: u64) -> Result<(), AccessError> {
+    let changed =
+        || AccessError::Refused("the password has just been changed by another request".into());
+    (user(meta, name)?.born_ms == born_ms).then_some(()).ok_or_else(changed)
+}
+
 pub(super) fn set_password(
     meta: &MetaState,
     name: &str,
@@ -259,6 +266,21 @@ mod tests {
         for command in stale.into_iter().flat_map(|it| it.expect("a valid change")) {
             assert!(matches!(meta.apply(command), Err(MetaRefusal::NotNewer { .. })));
         }
+    }
+
+    #[test]
+    fn a_reset_ends_the_proof_of_the_previous_password() {
+        let root = Secret::new(b"what only the nodes know").expect("long enough");
+        let hash = |letter: &str| {
+            PasswordHash::parse(&format!("$2b$10${}", letter.repeat(53))).expect("a hash")
+        };
+        let (mut meta, eve) = (start(), new_user(hash("e"), &root, 1));
+        run(&mut meta, |it| add_user(it, "eve", &eve, &[]));
+        assert!(check_secret(&meta, "eve", eve.born_ms).is_ok());
+
+        run(&mut meta, |it| set_password(it, "eve", &hash("u"), &root, 2));
+
+        assert!(check_secret(&meta, "eve", eve.born_ms).is_err());
     }
 
     #[test]

@@ -27,7 +27,9 @@ pub(super) async fn answer(
     caught_up.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))?;
     confirm_right(context, request.right)?;
     Ok(match &request.query {
-        UserQuery::Change(change) => changes::apply(context, &request.policy, change).await?,
+        UserQuery::Change(change) => {
+            changes::apply(context, &request.policy, request.right, change).await?
+        }
         UserQuery::Users { user, page } => {
             let mut names = users(&node.meta());
             names.retain(|it| matches(user, it));

@@ -2,7 +2,7 @@
 
 use hyper::StatusCode;
 use rollcall_base::http::access::AccessPolicy;
-use rollcall_base::messages::users::{NACOS_ADMIN_ROLE, RolePermission, UserChange};
+use rollcall_base::messages::users::{NACOS_ADMIN_ROLE, RolePermission, UserChange, UserRight};
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{AdminRole, EffectiveKey, NacosPermission};
 use rollcall_protocol::nacos::tools::ToolApi;
@@ -17,10 +17,11 @@ use crate::operations::audit::audit_change_with_warnings;
 pub(super) async fn apply(
     context: &Context<'_>,
     policy: &AccessPolicy,
+    right: UserRight,
     change: &UserChange,
 ) -> Result<Pieces, Refusal> {
     let (node, request) = (context.node, context.request);
-    let translated = translate(&node.meta(), change, request.api);
+    let translated = translate(&node.meta(), right, change, request.api);
     let committed = match translated {
         Ok(it) => access::change(node, policy, &it, ChangeOptions::default()).await,
         Err(why) => Err(AccessError::Refused(why)),
@@ -46,7 +47,12 @@ pub(super) async fn apply(
     context.value(&confirmation)
 }
 
-fn translate(meta: &MetaState, change: &UserChange, api: ToolApi) -> Result<AccessChange, String> {
+fn translate(
+    meta: &MetaState,
+    right: UserRight,
+    change: &UserChange,
+    api: ToolApi,
+) -> Result<AccessChange, String> {
     let ordinary = |role: &String| match role == NACOS_ADMIN_ROLE {
         true => Err(format!(
             "role {role} stands for the admin role administer; give or take that with `rollcall access` or in the console"
@@ -60,7 +66,15 @@ fn translate(meta: &MetaState, change: &UserChange, api: ToolApi) -> Result<Acce
             roles: Vec::new(),
         },
         UserChange::SetPassword { name, password } => {
-            AccessChange::SetPassword { name: name.clone(), password: password.clone() }
+            let (name, password) = (name.clone(), password.clone());
+            match right {
+                UserRight::OwnPassword { born_ms } => {
+                    AccessChange::SetOwnPassword { name, password, born_ms }
+                }
+                UserRight::Token | UserRight::Administrator => {
+                    AccessChange::SetPassword { name, password }
+                }
+            }
         }
         UserChange::RemoveUser { name } => {
             if EffectiveKey::find(meta, name).is_some_and(|it| it.power() == AdminRole::Administer)
