@@ -11,6 +11,7 @@
 
 mod effective;
 pub mod first_user;
+mod imported_password;
 mod late_logins;
 mod nacos_tokens;
 mod password;
@@ -34,6 +35,7 @@ use crate::MetaState;
 use crate::cluster_settings::nacos_tokens_id;
 use crate::limits;
 use crate::permissions::STORE_GROUP;
+use imported_password::ImportedPassword;
 use rollcall_cluster::link::Secret;
 use rollcall_protocol::model::names::{DataInfoId, OwnerTag, RegistrationOwner};
 use rollcall_protocol::nacos::credentials::is_issued_token;
@@ -101,6 +103,9 @@ pub struct AccessKey {
     /// Set for a user of Nacos.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported: Option<ImportState>,
+    /// Set if the password of that user is not the one of its first import.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    imported_password: Option<ImportedPassword>,
 }
 
 impl AccessKey {

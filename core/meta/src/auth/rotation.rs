@@ -264,6 +264,7 @@ impl AccessKey {
         self.created_ms = Some(self.generation());
         self.born_ms = now_ms.max(self.born_ms.saturating_add(1));
         self.password_hash = password_hash;
+        self.imported_password = None;
         Ok(())
     }
 
@@ -277,6 +278,7 @@ impl AccessKey {
             password_hash: existing.password_hash.clone(),
             previous: existing.previous.clone(),
             imported: existing.imported,
+            imported_password: existing.imported_password,
             ..self
         }
     }

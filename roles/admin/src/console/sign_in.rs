@@ -9,7 +9,9 @@ use crate::auth::tickets::Account;
 
 /// `/console/sign-in`. `why` is the error of the previous attempt.
 pub(crate) fn page(context: &PageContext<'_>, why: Option<&str>) -> Markup {
-    let name = why.and(context.params.raw("username")).map(redact_echo).filter(|it| !it.is_empty());
+    // A name with a colon may be `NAME:PASSWORD`, as commands take it.
+    let name = why.and(context.params.raw("username")).filter(|it| !it.contains(':'));
+    let name = name.map(redact_echo).filter(|it| !it.is_empty());
     html! { section.ask {
         h1 { "Sign in" }
         @if let Some(why) = why { p.notice role="alert" { (why) } }

@@ -6,6 +6,7 @@
 pub(crate) mod checks;
 pub(crate) mod effects;
 mod error;
+mod own_changes;
 pub(crate) mod plan;
 
 use std::convert::Infallible;
@@ -25,6 +26,7 @@ use rollcall_meta_core::{MetaCommand, MetaRefusal, MetaState};
 use super::settings;
 use crate::node::{AdminNode, split_refusal};
 use effects::Restrictions;
+use own_changes::OwnChangePermit;
 
 pub use error::AccessError;
 
@@ -52,6 +54,11 @@ pub enum AccessChange {
         name: String,
         password: MaskedString,
         born_ms: u64,
+    },
+    /// Creates a role that does not exist.
+    AddRole {
+        name: String,
+        permissions: RolePermissions,
     },
     /// Creates a role or replaces its permissions.
     SetRole {
@@ -119,17 +126,14 @@ pub async fn change(
             forget_bindings(node, name).await;
         }
         AccessChange::SetPassword { name, password } => {
-            let (root, hash) = writer.hash(name, password).await?;
-            let plan = |meta: &_| plan::set_password(meta, name, &hash, root, node.wall_ms());
-            writer.commit(&plan).await?;
+            writer.set_password(name, password, None).await?;
         }
         AccessChange::SetOwnPassword { name, password, born_ms } => {
-            let (root, hash) = writer.hash(name, password).await?;
-            let plan = |meta: &_| {
-                plan::check_secret(meta, name, *born_ms)?;
-                plan::set_password(meta, name, &hash, root, node.wall_ms())
-            };
-            writer.commit(&plan).await?;
+            let _permit = OwnChangePermit::take(name)?;
+            writer.set_password(name, password, Some(*born_ms)).await?;
+        }
+        AccessChange::AddRole { name, permissions } => {
+            writer.commit(&|meta| plan::add_role(meta, name, permissions)).await?;
         }
         AccessChange::SetRole { name, permissions } => {
             writer.commit(&|meta| plan::set_role(meta, name, permissions)).await?;
@@ -260,6 +264,17 @@ impl<'a> AccessWriter<'a> {
             }
         }
         Ok(())
+    }
+
+    async fn set_password(
+        &mut self,
+        name: &str,
+        password: &MaskedString,
+        own_secret_ms: Option<u64>,
+    ) -> Result<(), AccessError> {
+        let (root, hash) = self.hash(name, password).await?;
+        let (node, change) = (self.node, plan::PasswordChange { hash, root, own_secret_ms });
+        self.commit(&|meta| plan::set_password(meta, name, &change, node.wall_ms())).await
     }
 
     async fn hash(

@@ -106,7 +106,7 @@ impl UserRight {
         let Some(key) = key.filter(|it| it.password_hash.is_some()) else {
             return Err(denied("only a user who has logged in with a password can change it"));
         };
-        if key.secrets(now_ms).nth(1).is_some() {
+        if key.has_earlier_tokens(now_ms) {
             return Err(denied(
                 "an earlier secret or token of this user is still valid; change the password in the console, or ask an administrator",
             ));

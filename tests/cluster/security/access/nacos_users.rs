@@ -162,6 +162,48 @@ fn a_user_changes_only_its_own_password_and_only_with_the_current_one() {
     });
     assert!(passwords::accepts(&node, passwords::TOKENS[0]));
     assert_eq!(put(&bearer(passwords::TOKENS[0]), "shop"), 403);
+    run_access_ok(&node, &["add-role", "admins", "--may=administer"]);
+    run_access_ok(&node, &["bind", "shop", "admins"]);
+    assert_eq!(
+        call(&node, &bearer(passwords::TOKENS[0]), "DELETE v1/auth/users?username=eve").status,
+        403
+    );
     assert_eq!(put(&logged_in(&node, "shop", passwords::PASSWORD), "shop"), 200);
     assert_eq!(put(&admin, "eve"), 200);
+}
+
+#[test]
+fn an_imported_user_that_changes_its_password_still_follows_nacos() {
+    let node = Rollcall::with(Options::cores(1).with_nacos());
+    let put = |headers: &str| {
+        call(&node, headers, "PUT v1/auth/users?username=shop&newPassword=chosen").status
+    };
+    assert_eq!(passwords::import(&node, "shop", "read"), "created");
+    assert_eq!(put(&logged_in(&node, "shop", passwords::PASSWORD)), 200);
+
+    assert_eq!(passwords::import(&node, "shop", "read"), "unchanged");
+    assert_eq!(passwords::import(&node, "shop", "nothing"), "updated");
+    let own = logged_in(&node, "shop", "chosen");
+
+    // A reset in Nacos replaces that password, and an earlier token cannot undo it.
+    let reset = json!({"name": "shop", "passwordHash": format!("$2a$04${}", "e".repeat(53))});
+    let reply = http::post(node.addresses.meta, "/api/access/import", &reset.to_string());
+    assert_eq!(reply.json()["data"]["outcome"], "updated", "{reply:?}");
+    assert_eq!((user("shop", "chosen").log_in(&node), put(&own)), (None, 403));
+}
+
+#[test]
+fn v3_removes_a_permission_of_the_default_namespace_that_v1_has_added() {
+    let (node, admin) = with_first_user();
+    run_access_ok(&node, &["add-role", "dev"]);
+
+    for line in [
+        "POST v1/auth/permissions?role=dev&resource=:*:*&action=r",
+        "DELETE v3/auth/permission?role=dev&resource=public:*:*&action=r",
+    ] {
+        assert_eq!(call(&node, &admin, line).status, 200, "{line}");
+    }
+
+    let roles: Value = serde_json::from_str(&run_access_ok(&node, &["list-roles"])).expect("JSON");
+    assert_eq!(roles[0]["permissions"], json!([]));
 }

@@ -66,7 +66,7 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     if let Some(existing) = &existing {
         key = key.with_secrets_of(existing);
     }
-    key.password_hash = Some(hash);
+    key.import_password(call.access.root_secret.as_ref(), hash);
     let shared = first_user::shared_with(&node.meta(), name, &key, node.wall_ms());
     let is_shared = shared.is_some();
     let key = shared.unwrap_or(key);

@@ -15,7 +15,6 @@ use crate::api::ApiCall;
 use crate::auth::audit::with_detail;
 use crate::console::{Frame, PageContext, figures, password, paths, redirect};
 use crate::operations::access::{self, AccessChange, AccessOutcome, ChangeOptions};
-use crate::operations::settings;
 
 /// The fields that select what a change concerns, and the page to return to.
 const SUBJECTS: [&str; 5] = ["user", "role", "resource", "access", "back"];
@@ -92,7 +91,7 @@ impl AccessAction {
                     name: "may",
                     why: why.to_owned(),
                 })?;
-                AccessChange::SetRole {
+                AccessChange::AddRole {
                     name: role()?,
                     permissions: RolePermissions { may, ..RolePermissions::default() },
                 }
@@ -245,13 +244,6 @@ async fn apply(
     fields: &Params,
 ) -> Result<AccessOutcome, ApiError> {
     let change = action.change(fields)?;
-    // The change would replace the permissions of an existing role.
-    if let AccessChange::SetRole { name, .. } = &change {
-        settings::require_current(context.node).await?;
-        if context.node.meta().roles().find(name).is_some() {
-            return Err(ApiError::Conflict { why: format!("role {name:?} already exists") });
-        }
-    }
     let anyway = action == AccessAction::AddUser && fields.value("anyway").is_some();
     let options = ChangeOptions { is_dry_run: false, anyway };
     Ok(access::change(context.node, &call.access, &change, options).await?)

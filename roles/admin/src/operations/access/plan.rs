@@ -152,18 +152,18 @@ pub(super) fn remove_user(meta: &MetaState, name: &str) -> Plan {
     Ok(vec![remove(meta, AccessKey::id(name))])
 }
 
-/// Checks that the user's current secret is the one with this time.
-pub(super) fn check_secret(meta: &MetaState, name: &str, born_ms: u64) -> Result<(), AccessError> {
-    let changed =
-        || AccessError::Refused("the password has just been changed by another request".into());
-    (user(meta, name)?.born_ms == born_ms).then_some(()).ok_or_else(changed)
+/// A user's next password, and who has chosen it.
+pub(super) struct PasswordChange<'a> {
+    pub(super) hash: PasswordHash,
+    pub(super) root: &'a Secret,
+    /// Set if the user itself makes the change: the time of the secret that it has proved to hold.
+    pub(super) own_secret_ms: Option<u64>,
 }
 
 pub(super) fn set_password(
     meta: &MetaState,
     name: &str,
-    hash: &PasswordHash,
-    root: &Secret,
+    change: &PasswordChange<'_>,
     now_ms: u64,
 ) -> Plan {
     let before = user(meta, name)?;
@@ -172,12 +172,27 @@ pub(super) fn set_password(
             "key {name:?} has a generated secret and no password; replace it with `rollcall access rotate-key`"
         )));
     }
+    if change.own_secret_ms.is_some_and(|it| it != before.born_ms) {
+        return Err(AccessError::Refused(
+            "another request has just changed the password".to_owned(),
+        ));
+    }
     let mut key = before.clone();
-    let rotated = key.rotate(Some(hash.clone()), now_ms, now_ms);
+    let rotated = key.rotate(Some(change.hash.clone()), now_ms, now_ms);
     rotated.map_err(|error| AccessError::Refused(error.to_string()))?;
-    key.identify_password(root, Some(&before), now_ms);
+    key.identify_password(change.root, Some(&before), now_ms);
     key.imported = key.imported.and(Some(ImportState::Changed));
+    if change.own_secret_ms.is_some() {
+        key.keep_following_import(change.root, &before);
+    }
     Ok(vec![put_key(meta, name, &key)])
+}
+
+pub(super) fn add_role(meta: &MetaState, name: &str, permissions: &RolePermissions) -> Plan {
+    match meta.roles().find(name) {
+        Some(_) => Err(AccessError::Refused(format!("role {name:?} already exists"))),
+        None => set_role(meta, name, permissions),
+    }
 }
 
 pub(super) fn set_role(meta: &MetaState, name: &str, permissions: &RolePermissions) -> Plan {
@@ -276,11 +291,12 @@ mod tests {
         };
         let (mut meta, eve) = (start(), new_user(hash("e"), &root, 1));
         run(&mut meta, |it| add_user(it, "eve", &eve, &[]));
-        assert!(check_secret(&meta, "eve", eve.born_ms).is_ok());
+        let change = |own_secret_ms| PasswordChange { hash: hash("u"), root: &root, own_secret_ms };
+        assert!(set_password(&meta, "eve", &change(Some(eve.born_ms)), 2).is_ok());
 
-        run(&mut meta, |it| set_password(it, "eve", &hash("u"), &root, 2));
+        run(&mut meta, |it| set_password(it, "eve", &change(None), 2));
 
-        assert!(check_secret(&meta, "eve", eve.born_ms).is_err());
+        assert!(set_password(&meta, "eve", &change(Some(eve.born_ms)), 3).is_err());
     }
 
     #[test]

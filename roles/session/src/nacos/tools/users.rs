@@ -20,8 +20,7 @@ use crate::nacos::http::{RoutedRequest, malformed};
 
 const NO_ADMIN_BY_REQUEST: &str = "unsupported request: a node creates the first user from [access] first_password or first_password_file; \
     set ROLLCALL__ACCESS__FIRST_PASSWORD or ROLLCALL__ACCESS__FIRST_PASSWORD_FILE on the node";
-const NO_NACOS_TOKEN: &str =
-    "permission denied: a token that Nacos has issued cannot change a password; log in again";
+const NO_NACOS_TOKEN: &str = "permission denied: a token that Nacos has issued is not valid for users, roles and permissions; log in again";
 
 impl UserOperation {
     /// The parameters that are credentials. `username` usually names another user here, and a new
@@ -69,19 +68,18 @@ impl ToolHandler {
         if operation == UserOperation::CreateAdmin {
             return Err(admin_by_request());
         }
+        // Anyone who has the signing key of Nacos can make such a token, and must not keep access after
+        // that key is removed.
+        if self.gateway.has_nacos_token(&request.http.head, request.form) {
+            return Err(Refusal::new(RefusalKind::Denied, NO_NACOS_TOKEN));
+        }
         let (guard, caller) = (self.gateway.guard().borrow(), request.caller);
         let is_own_password = operation == UserOperation::SetPassword
             && guard
                 .key_name(caller.principal.as_ref())
                 .is_some_and(|own| request.form.raw("username") == Some(own));
         match UserRight::of_administrator(&guard, caller) {
-            Err(_) if is_own_password => {
-                // Anyone who has the signing key of Nacos can make such a token.
-                if self.gateway.has_nacos_token(&request.http.head, request.form) {
-                    return Err(Refusal::new(RefusalKind::Denied, NO_NACOS_TOKEN));
-                }
-                UserRight::of_owner(&guard, caller, Clock::now().wall_ms)
-            }
+            Err(_) if is_own_password => UserRight::of_owner(&guard, caller, Clock::now().wall_ms),
             decided => decided,
         }
     }

@@ -107,7 +107,14 @@ fn translate(
                     "role {role:?} has this permission as a pattern; change it with `rollcall access add-role` or in the console"
                 ));
             }
-            let (resource, action) = (resource.clone(), action.clone());
+            // v1 and v3 have different names for the default namespace.
+            let meant = NacosPermission::new(resource, action, api == ToolApi::V3).ok();
+            let stored = meta.roles().find(role).into_iter().flat_map(|it| &it.permissions.nacos);
+            let same = stored
+                .filter(|it| meant.as_ref().is_some_and(|meant| meant.patterns == it.patterns));
+            let same = same.max_by_key(|it| it.is(resource, action));
+            let (resource, action) =
+                (same.map_or(resource, |it| &it.resource).clone(), action.clone());
             AccessChange::Revoke { role: ordinary(role)?, resource, action }
         }
     })
