@@ -87,14 +87,16 @@ impl OverrideEnds {
         }
     }
 
-    /// Ends the entries whose authors may not publish the service.
+    /// Ends the entries whose authors may not publish the service. An entry for the instance of a
+    /// teammate stays, so that removing a person sends no traffic to an instance that was taken offline.
     pub fn check_authors(
         &mut self,
         overrides: &ServiceOverrides,
         may_publish: impl Fn(&Author) -> bool,
     ) {
         for (address, stored) in overrides.iter() {
-            for entry in stored.entries().iter().filter(|it| !may_publish(&it.author)) {
+            let own = stored.entries().iter().filter(|it| !it.is_by_teammate());
+            for entry in own.filter(|it| !may_publish(&it.author)) {
                 self.end(overrides, address, entry.scope, EndReason::Revoked);
             }
         }

@@ -194,6 +194,14 @@ impl Entry {
         Self { scope, author, edits: Edits::default(), is_pinned: false, registrations: Vec::new() }
     }
 
+    /// Whether one key has made it for the registrations of another.
+    pub(super) fn is_by_teammate(&self) -> bool {
+        match (&self.author, self.scope) {
+            (Author::Key { name, .. }, Scope::Owner(owner)) => OwnerTag::of(name) != owner,
+            _ => false,
+        }
+    }
+
     pub(super) fn registration(&self, owner: Scope) -> Option<&Registration> {
         self.registrations.iter().find(|it| it.scope == owner)
     }

@@ -8,7 +8,7 @@ use crate::{MetaRefusal, MetaState};
 use rollcall_protocol::instance_text::InstanceAddress;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::lifetime::Registered;
-use rollcall_protocol::model::names::{DataInfoId, RegisterId, RegistrationOwner};
+use rollcall_protocol::model::names::{DataInfoId, OwnerTag, RegisterId, RegistrationOwner};
 use rollcall_protocol::model::publisher::{Publisher, Publishers};
 use rollcall_protocol::model::version::DatumVersion;
 
@@ -439,6 +439,20 @@ fn only_the_entries_of_a_revoked_author_end() {
     shop.commit_endings();
 
     assert_eq!(["a", "b"].map(|it| shop.shown(it)), [TEXT, OFFLINE]);
+}
+
+#[test]
+fn a_teammate_changes_only_the_instances_of_its_team_and_the_change_outlasts_its_permission() {
+    let mut shop = Shop::with(&["app", "other"]);
+    let present = Registration::all_at(&address(), shop.publishers.iter().map(Arc::as_ref));
+    let team = ["ann", "app"].map(OwnerTag::of).into();
+    let next = shop.stored().changed_in_team(&key("ann"), &team, &enabled(false), &present);
+    shop.store(&next.unwrap());
+
+    shop.ends.check_authors(&shop.overrides, |it| *it != key("ann"));
+    shop.commit_endings();
+
+    assert_eq!(["app", "other"].map(|it| shop.shown(it)), [OFFLINE, TEXT]);
 }
 
 fn early(change: OverrideChange) -> OverrideChange {

@@ -5,7 +5,7 @@
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{ANONYMOUS, EffectiveKey, Pattern, Permission};
-use rollcall_meta_core::config_store::{ConfigKey, ConfigStore};
+use rollcall_meta_core::config_store::{ConfigKey, ConfigStore, DEFAULT_NAMESPACE};
 
 const EVERYTHING: &str = "*";
 
@@ -57,6 +57,15 @@ impl ConfigRights {
 
     pub(crate) fn may_list(&self, key: &ConfigKey) -> bool {
         self.lists_all || self.may_read(key)
+    }
+
+    /// The namespace to propose for a new entry: the default one, unless the caller can write only elsewhere.
+    pub(crate) fn home_namespace(&self) -> &str {
+        if self.write.iter().any(|it| it.reaches_namespace(DEFAULT_NAMESPACE)) {
+            return DEFAULT_NAMESPACE;
+        }
+        let mut named = self.write.iter().filter_map(Pattern::namespace);
+        named.find(|it| !it.contains('*')).unwrap_or(DEFAULT_NAMESPACE)
     }
 
     /// Whether a pattern can match an entry of a namespace.
@@ -133,4 +142,23 @@ pub(super) const WRITE_DENIED: ApiError = ApiError::Forbidden {
 fn covers(patterns: &[Pattern], key: &ConfigKey) -> bool {
     let names = [key.data_id(), key.namespace(), key.group()];
     patterns.iter().any(|pattern| pattern.covers_names(names))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_entry_is_proposed_in_a_namespace_that_the_caller_can_write() {
+        for (patterns, expected) in
+            [("*", "public"), ("*#@#shop a#@#public", "public"), ("*#@#dev* a#@#shop", "shop")]
+        {
+            let write = patterns.split(' ').map(Pattern::from).collect();
+
+            assert_eq!(
+                ConfigRights { write, ..ConfigRights::default() }.home_namespace(),
+                expected
+            );
+        }
+    }
 }

@@ -13,11 +13,11 @@ use crate::peer_query::ServiceScope;
 
 /// The refusal to show the addresses of a service. It does not depend on whether the service exists.
 pub(crate) const SUBSCRIBE_DENIED: ApiError = ApiError::Forbidden {
-    why: "permission denied: the instances, subscribers and history of a service need the read permission (`--may read`), or a key whose --subscribe matches it",
+    why: "permission denied: the instances, subscribers and history of a service need a key or role whose --subscribe matches it, or the read permission (`--may read`); check the namespace",
 };
 /// The refusal to change an instance.
 pub(crate) const PUBLISH_DENIED: ApiError = ApiError::Forbidden {
-    why: "permission denied: changing an instance needs the operate permission (`--may operate`), or a key whose --publish matches its service",
+    why: "permission denied: changing an instance needs a key or role whose --publish matches its service, or the operate permission (`--may operate`); check the namespace",
 };
 
 /// The holder of a key. As on the client ports, it also has the permissions of the anonymous key.

@@ -71,7 +71,7 @@ pub(crate) fn pagination(is_later_page: bool, first: String, next: Option<String
 pub(crate) fn read_only_notice(context: &PageContext<'_>) -> Markup {
     let user = &context.user;
     html! { p.soft {
-        @if user.is_signed_in { "Your access key is read-only." }
+        @if user.is_signed_in { "Your permissions do not allow changes here." }
         @else if user.can_sign_in { a href=(context.sign_in_link()) { "Sign in" } " to make changes." }
         @else {
             "The console is read-only until a credential exists. Set " code { "[admin] token" } ", or create an access key with "

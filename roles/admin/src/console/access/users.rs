@@ -80,7 +80,7 @@ pub(crate) async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> 
         (done_notice(context))
         p.controls {
             span.soft { "Credential: " (credential(user, &key)) }
-            @if user != ANONYMOUS { a href=(action(AccessAction::SetPassword)) { "Reset password…" } }
+            @if key.password_hash.is_some() { a href=(action(AccessAction::SetPassword)) { "Reset password…" } }
             a href=(action(AccessAction::RemoveUser)) { "Remove user…" }
         }
         (pane("Roles", Some(count), &html! { (roles) (forms::bind_role(context, user)) }))

@@ -12,7 +12,7 @@ use rollcall_base::http::reply::{self, ApiError, ChangeResult};
 use rollcall_core::limits;
 use rollcall_io::http::{HttpRequest, HttpResponse};
 use rollcall_meta_core::auth::Permission;
-use rollcall_meta_core::config_store::{BETA, ConfigEntry, ConfigKey, DEFAULT_NAMESPACE};
+use rollcall_meta_core::config_store::{BETA, ConfigEntry, ConfigKey};
 
 use super::comparison::compare;
 use super::draft::{Draft, UNKNOWN_ORIGIN};
@@ -37,7 +37,9 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
             return refusal(permission_notice(context, Permission::WriteConfig));
         }
         let draft = Draft {
-            namespace: context.value("namespace").unwrap_or(DEFAULT_NAMESPACE),
+            namespace: context
+                .value("namespace")
+                .unwrap_or_else(|| context.configs.home_namespace()),
             group: DEFAULT_GROUP,
             ..Draft::default()
         };
