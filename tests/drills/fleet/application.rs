@@ -11,7 +11,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::cache_files;
-use super::catalog::{PASSWORD, PROTECTED_SERVICES, SETTINGS, STRICT_GATEWAY, Sdk};
+use super::catalog::{PASSWORD, PROTECTED_SERVICES, SETTINGS, STRICT_GATEWAY, Sdk, VICTIM};
 use super::site::Site;
 use super::warnings::Warnings;
 
@@ -43,7 +43,9 @@ impl Application {
         let home = TempDir::with_prefix_in(format!("{}-", sdk.name), folder);
         let home = home.expect("a writable folder").keep();
         let errors = File::create(home.join("stderr.log")).expect("a writable folder");
-        if cache_files::LOADING_SDKS.contains(&sdk.kind) {
+        // The Go SDK refreshes cached lists at its start, and calls a subscriber only for a later change.
+        // The victim starts alone, so no such change may follow.
+        if cache_files::LOADING_SDKS.contains(&sdk.kind) && sdk.name != VICTIM.name {
             sdk.services().iter().for_each(|service| cache_files::write(&home, service));
         }
         let mut application = Self {
