@@ -249,7 +249,7 @@ fn repeat_import(release: NacosRelease) {
 
     let summary = import().ok();
 
-    assert_eq!(summary.matches(": 1 copied").count(), 5, "{summary}");
+    assert_eq!(summary.matches(": 1 copied").count(), 6, "{summary}");
     assert_eq!(import().ok(), summary.replace("copied", "unchanged"));
     assert_user_registers_offline(&node);
     eventually("the instance is listed", || instances(&node, "db").is_some_and(|it| it.len() == 1));

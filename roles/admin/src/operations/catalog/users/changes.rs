@@ -97,27 +97,35 @@ fn translate(
             let permission = permission.map_err(|why| format!("unsupported permission: {why}"))?;
             AccessChange::Grant { role: ordinary(role)?, permission }
         }
-        UserChange::Revoke(RolePermission { role, resource, action }) => {
-            let found = meta.roles().find(role).into_iter();
-            let mut rows =
-                found.flat_map(|it| permissions::of_patterns(&it.permissions.patterns, api));
-            // A success would claim that the members have lost it.
-            if rows.any(|it| it.0 == *resource && it.1 == *action) {
-                return Err(format!(
-                    "role {role:?} has this permission as a pattern; change it with `rollcall access add-role` or in the console"
-                ));
-            }
-            // v1 and v3 have different names for the default namespace.
-            let meant = NacosPermission::new(resource, action, api == ToolApi::V3).ok();
-            let stored = meta.roles().find(role).into_iter().flat_map(|it| &it.permissions.nacos);
-            let same = stored
-                .filter(|it| meant.as_ref().is_some_and(|meant| meant.patterns == it.patterns));
-            let same = same.max_by_key(|it| it.is(resource, action));
-            let (resource, action) =
-                (same.map_or(resource, |it| &it.resource).clone(), action.clone());
-            AccessChange::Revoke { role: ordinary(role)?, resource, action }
+        UserChange::Revoke(permission) => {
+            let resource = stored_resource(meta, permission, api)?;
+            let action = permission.action.clone();
+            AccessChange::Revoke { role: ordinary(&permission.role)?, resource, action }
         }
     })
+}
+
+/// The resource under which a role has a permission. v1 and v3 have different names for the default namespace.
+fn stored_resource(
+    meta: &MetaState,
+    permission: &RolePermission,
+    api: ToolApi,
+) -> Result<String, String> {
+    let RolePermission { role, resource, action } = permission;
+    let Some(stored) = meta.roles().find(role).map(|it| &it.permissions) else {
+        return Ok(resource.clone());
+    };
+    let mut rows = permissions::of_patterns(&stored.patterns, api).into_iter();
+    // A success would claim that the members have lost it.
+    if rows.any(|it| it.0 == *resource && it.1 == *action) {
+        return Err(format!(
+            "role {role:?} has this permission as a pattern; change it with `rollcall access add-role` or in the console"
+        ));
+    }
+    let meant = NacosPermission::new(resource, action, api == ToolApi::V3).map(|it| it.patterns);
+    let same = stored.nacos.iter().filter(|it| meant.as_ref() == Ok(&it.patterns));
+    let same = same.max_by_key(|it| it.is(resource, action));
+    Ok(same.map_or(resource, |it| &it.resource).clone())
 }
 
 /// Nacos confirms the removal of what is absent, and a permission that a role already has.
