@@ -59,7 +59,7 @@ impl Freshness {
     }
 }
 
-/// From whom a node has last received the text of a lease.
+/// The source from which a node has last received the text of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::gateway::leases) enum TextSource {
     /// The time of the request is known.

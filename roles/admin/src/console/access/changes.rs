@@ -128,7 +128,7 @@ fn text<'a>(fields: &'a Params, name: &str) -> &'a str {
     fields.raw(name).unwrap_or_default().trim()
 }
 
-/// The page that shows whom a change would cut off, and asks whether to make it.
+/// The page that names the clients that a change would cut off, and asks for confirmation.
 pub(crate) async fn confirmation(
     context: &PageContext<'_>,
     call: &ApiCall,

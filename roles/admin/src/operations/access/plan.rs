@@ -260,7 +260,7 @@ mod tests {
         AccessKey::new(Vec::new(), Vec::new(), AdminRole::Nothing, 1)
     }
 
-    /// The users `ann` and `bob`, of whom `ann` has the role `admins`.
+    /// The users `ann` and `bob`. Only `ann` has the role `admins`.
     fn start() -> MetaState {
         let mut meta = MetaState::default();
         let permissions = RolePermissions { may: AdminRole::Administer, ..Default::default() };

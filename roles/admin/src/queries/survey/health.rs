@@ -70,7 +70,7 @@ pub(crate) async fn cluster_health(
     services: &[DataInfoId],
     silent: &mut Vec<NodeRecord>,
 ) -> Result<Vec<Option<HealthCounts>>, QueryError> {
-    // Whoever may list a service may see these counts, also without the right to see the instances.
+    // A caller that may list a service sees these counts, even if it may not see the instances.
     let node = node.unscoped().map_or(node, |it| &**it);
     let (until, mut all) = (deadline(node), Vec::new());
     for batch in services.chunks(limits::CONSOLE_ROWS_MAX) {
