@@ -1,5 +1,5 @@
-//! Access keys: who may publish, subscribe, use config entries and run admin commands. While
-//! no key exists, everything is allowed.
+//! Access keys: who may publish, subscribe, use config entries and run admin commands. Until
+//! the first key exists, everything is allowed.
 //!
 //! ```text
 //! root secret of the nodes ──────┐
@@ -9,6 +9,7 @@
 //! Key secrets are therefore never stored or sent between nodes. The admin settings hold each key's
 //! permissions, and every node derives the secret. A chosen password is stored as a hash.
 
+pub mod closed;
 mod effective;
 pub mod first_user;
 mod imported_password;
@@ -35,6 +36,7 @@ use crate::MetaState;
 use crate::cluster_settings::nacos_tokens_id;
 use crate::limits;
 use crate::permissions::STORE_GROUP;
+use crate::state::Quota;
 use imported_password::ImportedPassword;
 use rollcall_cluster::link::Secret;
 use rollcall_protocol::model::names::{DataInfoId, OwnerTag, RegistrationOwner};
@@ -97,6 +99,10 @@ pub struct AccessKey {
     /// Other generations whose clients count as holders of this key, the newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     aliases: Vec<u64>,
+    /// The version at which an earlier key of this name was removed. It is part of the password ids, so that
+    /// the tokens of that key stay invalid.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    removal_version: Option<i64>,
     /// The hash of a chosen password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_hash: Option<PasswordHash>,
@@ -133,6 +139,17 @@ impl AccessKey {
     #[must_use]
     pub fn with_config(self, read_config: Vec<Pattern>, write_config: Vec<Pattern>) -> Self {
         Self { read_config, write_config, ..self }
+    }
+
+    /// Tells a key that is about to be created from a removed one with its name.
+    pub fn follow_removal(&mut self, settings: &MetaState, name: &str) {
+        let removal = settings.provided(&Self::id(name)).filter(|it| it.value.is_none());
+        self.removal_version = removal.map(|it| it.version);
+    }
+
+    /// Returns whether `earlier` was removed before this key was created.
+    pub fn follows_removal_of(&self, earlier: &Self) -> bool {
+        self.removal_version > earlier.removal_version
     }
 
     /// Returns the patterns of one permission.
@@ -233,6 +250,10 @@ pub struct AccessKeys {
     root: Option<Secret>,
     /// Whether a key is required even while none exists.
     is_required: bool,
+    /// See [`closed`].
+    is_closed: bool,
+    /// The version at which each name without a key was last removed.
+    removals: Arc<BTreeMap<Box<str>, i64>>,
     by_name: BTreeMap<Box<str>, Arc<LoadedKey>>,
     /// The roles with which the keys were loaded.
     roles: Arc<AccessRoles>,
@@ -287,11 +308,19 @@ impl AccessKeys {
             Some((name.into(), loaded?))
         });
         let (keys, nacos_tokens) = (BTreeMap::from_iter(keys), NacosTokens::find(settings));
+        let removals = settings.removals(Quota::Keys).filter(|(id, _)| AccessKey::is_key_id(id));
+        let removals = Arc::new(removals.map(|(id, at)| (id.data_id().into(), at)).collect());
+        let is_closed = closed::is_closed(settings);
         let is_same = keys.keys().eq(self.by_name.keys())
+            && (is_closed, &removals) == (self.is_closed, &self.removals)
             && nacos_tokens == self.nacos_tokens
             && std::iter::zip(keys.values(), self.by_name.values())
                 .all(|(new, old)| Arc::ptr_eq(new, old) || new.key == old.key);
-        (!is_same).then(|| self.with_keys(keys, Arc::clone(roles), nacos_tokens))
+        (!is_same).then(|| Self {
+            is_closed,
+            removals,
+            ..self.with_keys(keys, Arc::clone(roles), nacos_tokens)
+        })
     }
 
     /// Returns these keys with the named ones replaced, or removed.
@@ -327,6 +356,8 @@ impl AccessKeys {
         Self {
             root: self.root.clone(),
             is_required: self.is_required,
+            is_closed: self.is_closed,
+            removals: Arc::clone(&self.removals),
             by_tag: owners.collect(),
             has_passwords: by_name.values().any(|it| !it.key.is_plain()),
             by_name,
@@ -352,7 +383,7 @@ impl AccessKeys {
 
     /// Returns whether access control is off.
     pub fn is_disabled(&self) -> bool {
-        self.by_name.is_empty() && !self.is_required
+        self.by_name.is_empty() && !self.is_required && !self.is_closed
     }
 
     /// Returns whether this key, or the anonymous key, has the permission on the service.

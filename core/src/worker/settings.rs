@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use rollcall_meta_core::auth::is_access_id;
+use rollcall_meta_core::auth::{closed, is_access_id};
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::cluster_settings::nacos_tokens_id;
 use rollcall_meta_core::config_store::{ConfigKey, ConfigStore};
@@ -81,7 +81,8 @@ fn on_value_changed(host: &mut impl WorkerHost, id: Option<&DataInfoId>) {
     if id.is_none_or(Center::is_center_id) {
         reload_centers(host);
     }
-    if id.is_none_or(|id| is_access_id(id) || *id == nacos_tokens_id())
+    if id
+        .is_none_or(|id| is_access_id(id) || *id == nacos_tokens_id() || *id == closed::record_id())
         && let Some(change) = reload_keys(host)
     {
         let principals = host.bolt_principals();

@@ -10,7 +10,7 @@ use rollcall_cluster::link::Secret;
 use rollcall_protocol::machine::Instant;
 
 use super::provisional::read_id;
-use super::{AccessKey, PasswordClaim, PasswordHash, password_id};
+use super::{AccessKey, PasswordClaim, PasswordHash};
 use crate::limits;
 
 /// The finding that the password of provisional logins is a secret of a key.
@@ -93,7 +93,7 @@ impl LateLogins {
             if key.has_generation(login.temporary_id) || !key.has_room_for_alias() {
                 return false;
             }
-            let born_ms = password_id(root, hash);
+            let born_ms = key.password_id(root, hash);
             if key.has_secret(born_ms, now_ms) && login.link_due_at <= now {
                 login.link_due_at = now + limits::LOGIN_LINK_INTERVAL;
                 let (name, password_id) = (login.name.to_string(), login.temporary_id);

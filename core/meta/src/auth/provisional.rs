@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A key that gets a password takes its id in place of the creation time. The same name and
-//! password thus always make the same key. A provisional token carries the id and grants nothing
+//! password thus make the same key, until that key is removed. A provisional token carries the id and grants nothing
 //! until that key exists. Testing a guess against an id takes the root secret and one bcrypt.
 
 use base64::Engine;
@@ -31,7 +31,14 @@ pub fn password_salt(root: &Secret, name: &str) -> [u8; 16] {
 
 /// The id of a password that was hashed with [`password_salt`].
 pub fn password_id(root: &Secret, hash: &PasswordHash) -> u64 {
-    read_id(&root.derive("rollcall password id", &[hash.reveal().into()]))
+    id_after(root, hash, None)
+}
+
+/// The id of a password for a name that may have been removed at this version.
+fn id_after(root: &Secret, hash: &PasswordHash, removal_version: Option<i64>) -> u64 {
+    let version = removal_version.map(|it| it.to_le_bytes().to_vec());
+    let parts = Vec::from_iter([hash.reveal().into()].into_iter().chain(version));
+    read_id(&root.derive("rollcall password id", &parts))
 }
 
 pub(super) fn is_password_id(born_ms: u64) -> bool {
@@ -55,6 +62,13 @@ fn mask(root: &Secret, tag: &[u8]) -> u64 {
     read_id(&root.derive("rollcall provisional mask", &[tag.into()]))
 }
 
+impl AccessKey {
+    /// The id that the logins with a password carry, if they are for this key.
+    pub fn password_id(&self, root: &Secret, hash: &PasswordHash) -> u64 {
+        id_after(root, hash, self.removal_version)
+    }
+}
+
 impl AccessKeys {
     /// Whether a user without a key may log in: clients without credentials have some permission, and
     /// SDKs fail all their calls after a refused login.
@@ -72,9 +86,11 @@ impl AccessKeys {
         is_possible.then(|| PasswordClaim::provisional(name, given, password_salt(root, name)))
     }
 
-    /// [`password_id`] with the root secret of these keys.
-    pub fn password_id(&self, hash: &PasswordHash) -> Option<u64> {
-        Some(password_id(self.root.as_ref()?, hash))
+    /// [`AccessKey::password_id`] for the key with this name, or for the next one.
+    pub fn password_id(&self, name: &str, hash: &PasswordHash) -> Option<u64> {
+        let removed = || self.removals.get(name).copied();
+        let removal_version = self.find(name).map_or_else(removed, |key| key.removal_version);
+        Some(id_after(self.root.as_ref()?, hash, removal_version))
     }
 
     /// Issues a token which proves that its holder has presented the password with this id.

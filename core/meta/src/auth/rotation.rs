@@ -7,9 +7,7 @@ use hmac::Mac;
 use serde::{Deserialize, Serialize};
 
 use super::provisional::is_password_id;
-use super::{
-    AccessKey, ImportState, PasswordClaim, PasswordHash, derive_secret, keyed_mac, password_id,
-};
+use super::{AccessKey, ImportState, PasswordClaim, PasswordHash, derive_secret, keyed_mac};
 use crate::limits;
 use rollcall_cluster::link::Secret;
 
@@ -87,7 +85,7 @@ impl AccessKey {
         let Some(hash) = &self.password_hash else {
             return;
         };
-        let id = password_id(root, hash);
+        let id = self.password_id(root, hash);
         let mut earlier = before.into_iter().flat_map(|key| key.secrets(now_ms));
         if before.is_none_or(|key| !key.has_generation(id))
             && !earlier.any(|it| it.born_ms == id || it.password_hash.as_ref() == Some(hash))
@@ -274,6 +272,7 @@ impl AccessKey {
         Self {
             born_ms: existing.born_ms,
             created_ms: existing.created_ms,
+            removal_version: existing.removal_version,
             aliases: existing.aliases.clone(),
             password_hash: existing.password_hash.clone(),
             previous: existing.previous.clone(),

@@ -154,6 +154,11 @@ impl MetaState {
         ids.map(|ids| ids.range((start, Bound::Unbounded))).unwrap_or_default()
     }
 
+    /// The removed ids of one kind, each with the version of its removal.
+    pub fn removals(&self, quota: Quota) -> impl Iterator<Item = (&DataInfoId, i64)> {
+        self.usage(quota).removals.iter().map(|(version, id)| (id, *version))
+    }
+
     /// The ids whose values are not the same in another state. It takes one pass over both.
     pub fn ids_differing_from<'a>(
         &'a self,

@@ -102,6 +102,9 @@ async fn store(
     request: KeyRequest,
 ) -> Result<HttpResponse, ApiError> {
     let existing = AccessKey::find(&node.meta(), name);
+    if existing.is_none() {
+        key.follow_removal(&node.meta(), name);
+    }
     if let Some(root) = &call.access.root_secret {
         key.identify_password(root, existing.as_ref(), node.wall_ms());
     }

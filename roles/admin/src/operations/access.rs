@@ -244,7 +244,7 @@ impl<'a> AccessWriter<'a> {
     ) -> Result<(), AccessError> {
         let node = self.node;
         let (root, hash) = self.hash(name, password).await?;
-        let key = plan::new_user(hash, root, node.wall_ms());
+        let key = plan::new_user(&node.meta(), name, hash, root, node.wall_ms());
         let obstacle = checks::obstacle(node, self.policy, name, &key, self.options.anyway);
         if let Some(why) = obstacle.await? {
             return Err(AccessError::Refused(why));

@@ -129,7 +129,7 @@ impl PasswordChecker {
 
     /// The id for a provisional login: that of its password, or a temporary one while it waits for bcrypt.
     pub(super) fn provisional_id(&self, claim: &PasswordClaim, keys: &AccessKeys) -> ProvisionalId {
-        let of_password = || keys.password_id(&self.provisional_hash(claim)?);
+        let of_password = || keys.password_id(&claim.name, &self.provisional_hash(claim)?);
         if let Some(id) = of_password() {
             return ProvisionalId::OfPassword(id);
         }

@@ -72,7 +72,7 @@ impl Gateway {
         born_ms: u64,
     ) -> Option<LoginLink> {
         let claim = keys.provisional_claim(name, password)?;
-        let password_id = keys.password_id(&self.node_guard().hash_to_link(&claim)?)?;
+        let password_id = keys.password_id(name, &self.node_guard().hash_to_link(&claim)?)?;
         (!keys.find(name)?.has_generation(password_id)).then(|| LoginLink {
             name: name.to_owned(),
             born_ms,

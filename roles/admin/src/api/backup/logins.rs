@@ -7,7 +7,7 @@ use rollcall_base::auth::passwords::hash_password;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, derive_secret, password_id, password_salt};
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, derive_secret, password_salt};
 use rollcall_meta_core::{MetaCommand, MetaState};
 
 use crate::node::AdminNode;
@@ -39,7 +39,7 @@ pub(super) async fn link(
             let hash = rt::on_thread(move || hash_password(secret.as_bytes(), salt)).await;
             if hash
                 .flatten()
-                .is_some_and(|it| key.link_login(born_ms, password_id(root, &it), now_ms))
+                .is_some_and(|it| key.link_login(born_ms, key.password_id(root, &it), now_ms))
             {
                 *value = key.value();
             }

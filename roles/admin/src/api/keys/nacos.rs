@@ -63,8 +63,9 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     let mut key = AccessKey::new(user.publish, user.subscribe, user.may, node.wall_ms())
         .with_config(user.read_config, user.write_config);
     key.imported = Some(ImportState::Unchanged);
-    if let Some(existing) = &existing {
-        key = key.with_secrets_of(existing);
+    match &existing {
+        Some(existing) => key = key.with_secrets_of(existing),
+        None => key.follow_removal(&node.meta(), name),
     }
     key.import_password(call.access.root_secret.as_ref(), hash);
     let shared = first_user::shared_with(&node.meta(), name, &key, node.wall_ms());

@@ -129,8 +129,15 @@ pub(crate) fn clear_stale_bindings(meta: &MetaState, user: &str) -> Vec<MetaComm
     if AccessKey::find(meta, user).is_some() { Vec::new() } else { unbind_all(meta, user) }
 }
 
-pub(super) fn new_user(hash: PasswordHash, root: &Secret, now_ms: u64) -> AccessKey {
+pub(super) fn new_user(
+    meta: &MetaState,
+    name: &str,
+    hash: PasswordHash,
+    root: &Secret,
+    now_ms: u64,
+) -> AccessKey {
     let mut key = AccessKey::new(Vec::new(), Vec::new(), AdminRole::Nothing, now_ms);
+    key.follow_removal(meta, name);
     key.password_hash = Some(hash);
     key.identify_password(root, None, now_ms);
     key
@@ -289,7 +296,7 @@ mod tests {
         let hash = |letter: &str| {
             PasswordHash::parse(&format!("$2b$10${}", letter.repeat(53))).expect("a hash")
         };
-        let (mut meta, eve) = (start(), new_user(hash("e"), &root, 1));
+        let (mut meta, eve) = (start(), new_user(&start(), "eve", hash("e"), &root, 1));
         run(&mut meta, |it| add_user(it, "eve", &eve, &[]));
         let change = |own_secret_ms| PasswordChange { hash: hash("u"), root: &root, own_secret_ms };
         assert!(set_password(&meta, "eve", &change(Some(eve.born_ms)), 2).is_ok());
