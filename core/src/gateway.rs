@@ -34,7 +34,7 @@ pub use identity::{Caller, ConnectionIdentity, Principal, Protocol};
 pub use refusal_limiter::RefusalLimiter;
 pub use revocation::{BoltPrincipals, KeyChange, Revocation};
 pub use rollcall_protocol::refusal::{Refusal, RefusalKind};
-pub use throttle::{Attempt, EstablishedKeys, GuessTarget, Throttle, Verdict};
+pub use throttle::{Attempt, EstablishedKeys, GuessTarget, SecretKind, Throttle, Verdict};
 
 // The old path of an internal module.
 #[doc(hidden)]

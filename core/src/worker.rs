@@ -219,6 +219,7 @@ impl<R> WorkerMachine<R> {
             ToCore::ReserveForReturning(bytes) => host.engine().data().reserve_for_returning(bytes),
             ToCore::Probe => {
                 host.engine_mut().shrink_queues();
+                settings::end_expired_credentials(host);
                 self.admission.on_probe(host);
             }
             ToCore::Stop => {

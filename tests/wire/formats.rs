@@ -26,7 +26,7 @@ use rollcall_core::older_peers::leases::{OldContent, OldMessage, OldOutcome, pro
 use rollcall_core::query::names::{NamePage, NameQuery, ServiceContent};
 use rollcall_core::query::totals::{RegistryTotals, TotalsQuery};
 use rollcall_meta_core::auth::{
-    AccessRole, AdminRole, ImportState, NacosPermission, RolePermissions,
+    AccessRole, AdminRole, ImportState, NacosPermission, Proof, RolePermissions,
 };
 use rollcall_meta_core::centers::{Center, CenterOptions};
 use rollcall_meta_core::cluster::{
@@ -369,6 +369,7 @@ fn added_in(protocol: u8) -> Json {
         14 => json!({ "center": stored_center() }),
         15 => json!({ "commands": commands(), "snapshot": snapshot(draft_writes()) }),
         16 => json!({ "links": links() }),
+        17 => json!({ "leases": Layouts::new().with::<Proof>().listed() }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

@@ -17,6 +17,7 @@ mod late_logins;
 mod nacos_tokens;
 mod password;
 mod password_queue;
+mod proof;
 mod provisional;
 mod rotation;
 mod secret_change;
@@ -53,6 +54,7 @@ pub use late_logins::{LateLogins, LoginLink};
 pub use nacos_tokens::{NacosTokens, SigningKeyError};
 pub use password::{PasswordCache, PasswordClaim, PasswordHash, PasswordMatch};
 pub use password_queue::{PasswordJob, PasswordQueue};
+pub use proof::Proof;
 pub use provisional::{password_id, password_salt};
 pub use rollcall_protocol::sofa::Signer;
 pub use rotation::{KeySecret, TooManySecrets};
@@ -67,6 +69,9 @@ const ENCODED_NAME: char = '~';
 
 /// Each key that a change affects, as an encoded [`EffectiveKey`], or `None` if it removes the key.
 pub type KeyEdits = BTreeMap<Box<str>, Option<Arc<str>>>;
+
+/// The name in [`KeyEdits`] that removes the signing key of Nacos. No access key has it.
+pub const NACOS_TOKENS_EDIT: &str = "";
 
 /// An access key as stored in the admin settings. [`EffectiveKey`] adds the permissions of its roles.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -261,6 +266,10 @@ pub struct AccessKeys {
     by_tag: BTreeMap<OwnerTag, (RegistrationOwner, Box<str>)>,
     has_passwords: bool,
     nacos_tokens: Option<NacosTokens>,
+    /// The Unix milliseconds at which proofs are judged.
+    now_ms: u64,
+    /// When a secret or the acceptance of Nacos tokens ends next, which takes a reload.
+    next_end_ms: Option<u64>,
 }
 
 struct LoadedKey {
@@ -291,9 +300,14 @@ impl AccessKeys {
     }
 
     /// Returns the keys in the admin settings, or `None` if they are the same as these.
+    pub fn reloaded(&self, settings: &MetaState) -> Option<Self> {
+        self.reloaded_at(settings, self.now_ms)
+    }
+
+    /// Like [`Self::reloaded`], without the secrets that have ended by this time.
     ///
     /// Every data core does this after each change, so it parses only the keys that the change affects.
-    pub fn reloaded(&self, settings: &MetaState) -> Option<Self> {
+    pub fn reloaded_at(&self, settings: &MetaState, now_ms: u64) -> Option<Self> {
         let roles = settings.roles();
         let keys = settings.values_in(STORE_GROUP).filter_map(|(id, value)| {
             let name = AccessKey::is_key_id(id).then(|| id.data_id())?;
@@ -314,12 +328,13 @@ impl AccessKeys {
         let is_same = keys.keys().eq(self.by_name.keys())
             && (is_closed, &removals) == (self.is_closed, &self.removals)
             && nacos_tokens == self.nacos_tokens
+            && !self.is_outdated(now_ms)
             && std::iter::zip(keys.values(), self.by_name.values())
                 .all(|(new, old)| Arc::ptr_eq(new, old) || new.key == old.key);
         (!is_same).then(|| Self {
             is_closed,
             removals,
-            ..self.with_keys(keys, Arc::clone(roles), nacos_tokens)
+            ..self.with_keys(keys, Arc::clone(roles), nacos_tokens, now_ms)
         })
     }
 
@@ -333,7 +348,9 @@ impl AccessKeys {
                 None => keys.remove(name),
             };
         }
-        self.with_keys(keys, Arc::clone(&self.roles), self.nacos_tokens.clone())
+        let nacos_tokens =
+            self.nacos_tokens.clone().filter(|_| !edits.contains_key(NACOS_TOKENS_EDIT));
+        self.with_keys(keys, Arc::clone(&self.roles), nacos_tokens, self.now_ms)
     }
 
     fn load(&self, name: &str, key: AccessKey, stored: Option<&str>) -> Arc<LoadedKey> {
@@ -351,7 +368,11 @@ impl AccessKeys {
         by_name: BTreeMap<Box<str>, Arc<LoadedKey>>,
         roles: Arc<AccessRoles>,
         nacos_tokens: Option<NacosTokens>,
+        now_ms: u64,
     ) -> Self {
+        let ends = by_name.values().flat_map(|it| &it.key.previous).map(|it| it.until_ms);
+        let ends = ends.chain(nacos_tokens.as_ref().map(|it| it.until_ms));
+        let next_end_ms = ends.filter(|&it| now_ms < it).min();
         let owners = by_name.iter().map(|(name, it)| (it.owner.tag(), (it.owner, name.clone())));
         Self {
             root: self.root.clone(),
@@ -363,6 +384,8 @@ impl AccessKeys {
             by_name,
             roles,
             nacos_tokens,
+            now_ms,
+            next_end_ms,
         }
     }
 
@@ -408,15 +431,15 @@ impl AccessKeys {
         })
     }
 
-    /// Verifies a registration's credentials, and returns the name of the key that signed them.
-    pub fn authenticate(&self, credentials: &Credentials<'_>, now_ms: u64) -> Option<&str> {
+    /// Verifies a registration's credentials, and returns the name of the key that signed them, and the time
+    /// of its secret.
+    pub fn authenticate(&self, credentials: &Credentials<'_>, now_ms: u64) -> Option<(&str, u64)> {
         if !Self::is_timely(credentials, now_ms) {
             return None;
         }
         let text = [credentials.instance_id.as_bytes(), credentials.timestamp.as_bytes()];
         let signature = STANDARD.decode(credentials.signature.as_bytes()).ok()?;
-        let verified = self.verify_signature(&credentials.access_key, &text, &signature, now_ms);
-        verified.map(|(name, _)| name)
+        self.verify_signature(&credentials.access_key, &text, &signature, now_ms)
     }
 
     /// Returns the time of the named key's derived secret that `given` is.
@@ -490,8 +513,8 @@ impl AccessKeys {
         ends_ms.is_some_and(|ends_ms: u64| ends_ms <= now_ms)
     }
 
-    /// Verifies a bearer token, and returns the name of its key.
-    pub fn verify_token(&self, token: &str, now_ms: u64) -> Option<&str> {
+    /// Verifies a bearer token, and returns the name of its key and the time of its secret.
+    pub fn verify_token(&self, token: &str, now_ms: u64) -> Option<(&str, u64)> {
         let (rest, proof) = token.rsplit_once(':')?;
         let (name, ends_ms) = rest.rsplit_once(':')?;
         if ends_ms.parse::<u64>().ok()? <= now_ms {
@@ -499,8 +522,7 @@ impl AccessKeys {
         }
         let proof = URL_SAFE_NO_PAD.decode(proof).ok()?;
         let text = [TOKEN.as_bytes(), ends_ms.as_bytes()];
-        let verified = self.verify_signature(self.name_in_token(name), &text, &proof, now_ms);
-        verified.map(|(name, _)| name)
+        self.verify_signature(self.name_in_token(name), &text, &proof, now_ms)
     }
 
     /// Returns the key's name, and the time of the secret that has signed.

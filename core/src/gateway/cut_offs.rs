@@ -99,16 +99,9 @@ impl ClientAccess {
         }
     }
 
-    /// Records the loss of a secret that the change replaces without an overlap.
-    pub fn check_secret(&mut self, change: &KeyChange, now_ms: u64) {
-        let is_replaced = |holder: &Principal| {
-            let keys =
-                change.before.keys().find(&holder.name).zip(change.after.keys().find(&holder.name));
-            holder.generation.is_some()
-                && change.before.key_name(Some(holder)).is_some()
-                && keys.is_some_and(|(before, after)| !after.has_secret(before.born_ms, now_ms))
-        };
-        if self.loss.is_none() && self.principals.iter().any(is_replaced) {
+    /// Records the loss of its credential, if it loses nothing else.
+    pub fn check_secret(&mut self, change: &KeyChange) {
+        if self.loss.is_none() && change.cuts_off(self.principals.iter()) {
             self.add(AccessLoss::Secret);
         }
     }
@@ -146,7 +139,7 @@ mod tests {
         let mut client =
             ClientAccess::new(holder.peer, None, holder.principals().cloned().collect());
         client.check(&grant, &change.after, None);
-        client.check_secret(change, 5);
+        client.check_secret(change);
         client.loss
     }
 
@@ -162,7 +155,7 @@ mod tests {
         assert_eq!(loss(&open, ANONYMOUS, Some(all(1))), None);
         assert_eq!(loss(&own, "a", Some(key(&["pay"], &[], 1))), instance);
         assert_eq!(loss(&own, "a", Some(key(&["shop"], &[], 1))), None);
-        assert_eq!(loss(&own, "a", None), None);
+        assert_eq!(loss(&own, "a", None), instance);
         assert_eq!(loss(&both, ANONYMOUS, None), None);
         assert_eq!(loss(&narrow, ANONYMOUS, None), instance);
         assert_eq!(loss(&both, "a", Some(all(2))), Some(AccessLoss::Secret));

@@ -263,6 +263,12 @@ impl GrantTable {
         self.entries.get(&key).map(|it| &it.held)
     }
 
+    /// Lets a subscription rest on the grant of its latest request. Returns false if it has ended.
+    pub(crate) fn renew_subscription(&mut self, grant: &Grant, id: &RegisterId) -> bool {
+        let key = GrantKey::unowned(grant.service(), Permission::Subscribe, id);
+        self.entries.get_mut(&key).map(|it| it.held.grant = grant.clone()).is_some()
+    }
+
     /// The times of a subscription's lists.
     pub(crate) fn times_mut(
         &mut self,

@@ -4,7 +4,9 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use rollcall_meta_core::MetaState;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKeys, AdminRole, Pattern, Permission};
+use rollcall_meta_core::auth::{
+    ANONYMOUS, AccessKey, AccessKeys, AdminRole, Pattern, Permission, Proof,
+};
 use rollcall_meta_core::config_store::{ConfigKey, DEFAULT_NAMESPACE};
 use rollcall_protocol::model::names::{
     DEFAULT_INSTANCE_ID, DataInfoId, OwnerTag, RegisterId, RegistrationOwner,
@@ -13,7 +15,7 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use rollcall_protocol::sofa::Credentials;
 
 use super::identity::{Caller, Principal};
-use super::throttle::{Attempt, GuessTarget};
+use super::throttle::{Attempt, GuessTarget, SecretKind};
 use crate::limits;
 
 /// The groups under which nodes store their own records among the configuration values.
@@ -193,54 +195,59 @@ impl Guard {
     /// token: correct clients send those, so they are not guesses.
     pub fn verify(&self, credential: Credential<'_>, now_ms: u64) -> Option<Verification> {
         let (keys, name) = (&self.keys, self.claimed_name(credential));
-        let (is_right, parts) = match credential {
+        let (born_ms, kind, parts) = match credential {
             Credential::Token(token) if AccessKeys::has_expired(token, now_ms) => return None,
             Credential::Signature(signed) if !AccessKeys::is_timely(signed, now_ms) => return None,
             Credential::Password(_, secret) => {
-                (keys.match_secret(name, secret, now_ms).is_some(), [name, secret])
+                (keys.match_secret(name, secret, now_ms), SecretKind::Generated, [name, secret])
             }
             Credential::Token(token) => {
-                let is_right = keys.verify_token(token, now_ms) == Some(name)
-                    || keys.read_provisional_token(token, now_ms).is_some_and(|(user, id)| {
-                        user == name
-                            && keys.find(name).is_some_and(|key| key.has_secret(id, now_ms))
-                    });
-                if !is_right && AccessKeys::is_plausible(token, now_ms) {
+                let born_ms = self.secret_of_token(name, token, now_ms);
+                if born_ms.is_none() && AccessKeys::is_plausible(token, now_ms) {
                     return None;
                 }
-                (is_right, [token, ""])
+                (born_ms, SecretKind::Token, [token, ""])
             }
             Credential::Signature(signed) => {
-                let is_right = keys.authenticate(signed, now_ms).is_some();
-                (is_right, [name, &*signed.signature])
+                let born_ms = keys.authenticate(signed, now_ms).map(|(_, born_ms)| born_ms);
+                (born_ms, SecretKind::Generated, [name, &*signed.signature])
             }
         };
-        let key = keys.find(name).map(|key| Principal::key(name, key.generation()));
-        let target = key.as_ref().map(|key| GuessTarget::Key(key.owner()));
-        Some(Verification {
-            attempt: Attempt::new(target.unwrap_or(GuessTarget::UnknownKey), &parts, is_right),
-            principal: key.filter(|_| is_right),
-        })
+        let principal = keys.find(name).zip(born_ms).map(|(key, born_ms)| {
+            Principal::key(name, key.generation()).with_proof(Proof::Secret(born_ms))
+        });
+        let attempt =
+            Attempt::new(GuessTarget::of_name(name), &parts, principal.is_some().then_some(kind));
+        Some(Verification { attempt, principal })
+    }
+
+    /// The time of the named key's secret that a token stands for.
+    fn secret_of_token(&self, name: &str, token: &str, now_ms: u64) -> Option<u64> {
+        if let Some((user, born_ms)) = self.keys.verify_token(token, now_ms) {
+            return (user == name).then_some(born_ms);
+        }
+        let (user, id) = self.keys.read_provisional_token(token, now_ms)?;
+        (user == name && self.keys.find(name)?.has_secret(id, now_ms)).then_some(id)
     }
 
     /// The key that a provisional token stands for, if that key does not exist yet. Otherwise only
     /// [`Self::verify`] decides, because a rotation may have ended the token.
     pub fn provisional_login(&self, token: &str, now_ms: u64) -> Option<Principal> {
         let (name, id) = self.keys.read_provisional_token(token, now_ms)?;
-        Some(Principal::key(&name, id)).filter(|it| self.key_name(Some(it)).is_none())
+        Some(Principal::provisional(&name, id)).filter(|it| self.key_of(it).is_none())
     }
 
     /// Whether `login` may stand behind what its connection has registered as these `holders`. A
-    /// certificate stands in only until the connection's key exists.
+    /// certificate stands in only until the connection's key exists, and a secret until its successor is presented.
     fn may_adopt(&self, login: &Principal, holders: [Option<&Principal>; 2]) -> bool {
+        let is_valid = |it| self.key_name(Some(it)).is_some();
         let mut holders = holders.into_iter().flatten();
         holders.all(|it| {
-            it.is_certificate() || it.name == login.name && self.key_name(Some(it)).is_none()
+            it.is_certificate() || it.name == login.name && (!is_valid(it) || is_valid(login))
         })
     }
 
-    /// Whether `principal` is the existing key that a credential claims, so that checking the
-    /// credential could change nothing.
+    /// Whether `principal` holds the key that a credential claims.
     pub fn is_authenticated_as(
         &self,
         principal: Option<&Principal>,
@@ -250,6 +257,23 @@ impl Guard {
         self.key_name(key) == Some(self.claimed_name(credential))
     }
 
+    /// Whether `principal` has proved the newest secret of the key that a credential claims, so that
+    /// checking the credential could change nothing.
+    pub fn needs_no_check(
+        &self,
+        principal: Option<&Principal>,
+        credential: Credential<'_>,
+    ) -> bool {
+        principal.is_some_and(|it| {
+            *it.name == *self.claimed_name(credential) && self.has_newest_secret(it)
+        })
+    }
+
+    /// Whether a principal has authenticated with the newest secret of its key.
+    pub fn has_newest_secret(&self, principal: &Principal) -> bool {
+        self.key_of(principal).is_some_and(|key| principal.proof == Proof::Secret(key.born_ms))
+    }
+
     fn claimed_name<'a>(&'a self, credential: Credential<'a>) -> &'a str {
         match credential {
             Credential::Token(_) => self.keys.name_in_token(credential.key_name()),
@@ -257,12 +281,22 @@ impl Guard {
         }
     }
 
-    /// The name of the principal's key, unless that key was removed or replaced by another.
+    /// The principal's key, unless that was removed or replaced by another.
+    fn key_of(&self, principal: &Principal) -> Option<&AccessKey> {
+        let key = self.keys.find(&principal.name)?;
+        principal.generation.is_none_or(|it| key.has_generation(it)).then_some(key)
+    }
+
+    /// The name of the principal's key, unless that key or the principal's credential has ended. Every
+    /// permission depends on this, so it ends all that a credential has opened.
     pub fn key_name<'a>(&self, principal: Option<&'a Principal>) -> Option<&'a str> {
         let principal = principal?;
-        let key = self.keys.find(&principal.name)?;
-        let is_current = principal.generation.is_none_or(|it| key.has_generation(it));
-        is_current.then_some(&principal.name)
+        self.keys.key_accepts(self.key_of(principal)?, principal.proof).then_some(&principal.name)
+    }
+
+    /// Whether the principal's key exists, but no longer accepts its credential.
+    pub fn has_ended(&self, principal: &Principal) -> bool {
+        self.key_of(principal).is_some_and(|key| !self.keys.key_accepts(key, principal.proof))
     }
 
     /// The admin role of the principal's key.
@@ -389,7 +423,10 @@ impl Guard {
     /// The grant of a caller that was authenticated with these keys.
     pub fn config_grant(&self, caller: &Caller) -> ConfigGrant {
         // An operator by its key's role, or as a local program, depends on the keys.
+        let has_lost_key =
+            |it: &Principal| !it.is_certificate() && self.key_name(Some(it)).is_none();
         let is_administrator = caller.is_operator
+            && !caller.principal.as_ref().is_some_and(has_lost_key)
             && !self.is_open()
             && self.admin_role(caller.principal.as_ref()) < AdminRole::Operate;
         ConfigGrant(Arc::new(ConfigHolder {

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_meta_core::auth::Proof;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{OwnerTag, RegistrationOwner};
 use serde::{Deserialize, Serialize};
@@ -18,17 +19,31 @@ pub struct Principal {
     /// The key's creation time, which tells it from a later key of the same name. `None` for a
     /// certificate.
     pub generation: Option<u64>,
+    /// The credential with which it has authenticated. It is never stored, and a lease message sends it separately.
+    #[serde(skip)]
+    pub proof: Proof,
 }
 
 impl Principal {
     /// The holder of the key with this name and creation time.
     pub fn key(name: &str, generation: u64) -> Self {
-        Self { name: name.into(), generation: Some(generation) }
+        Self { name: name.into(), generation: Some(generation), proof: Proof::Lasting }
+    }
+
+    /// The holder of the key that has this name and the password with this id, if it exists now or later.
+    pub fn provisional(name: &str, password_id: u64) -> Self {
+        Self::key(name, password_id).with_proof(Proof::Secret(password_id))
+    }
+
+    /// The same holder, as long as its key accepts this proof.
+    #[must_use]
+    pub fn with_proof(self, proof: Proof) -> Self {
+        Self { proof, ..self }
     }
 
     /// The holder of the certificate with this name.
     pub fn certificate(name: &str) -> Self {
-        Self { name: name.into(), generation: None }
+        Self { name: name.into(), generation: None, proof: Proof::Lasting }
     }
 
     /// Whether it is the holder of a certificate, and not of a key.
@@ -113,6 +128,22 @@ impl Caller {
         self.principal.iter().chain(self.login.as_deref())
     }
 
+    /// The proofs of its principal and of its login.
+    pub fn proofs(&self) -> [Proof; 2] {
+        [self.principal.as_ref(), self.login.as_deref()]
+            .map(|it| it.map_or(Proof::Lasting, |it| it.proof))
+    }
+
+    /// Replaces what [`Self::proofs`] returns.
+    pub fn set_proofs(&mut self, [of_principal, of_login]: [Proof; 2]) {
+        if let Some(principal) = &mut self.principal {
+            principal.proof = of_principal;
+        }
+        if let Some(login) = &mut self.login {
+            Arc::make_mut(login).proof = of_login;
+        }
+    }
+
     /// The tag of the caller's registrations, or `None` if it has no credentials.
     pub fn owner_tag(&self) -> Option<OwnerTag> {
         self.principal.as_ref().map(Principal::owner_tag)
@@ -140,7 +171,7 @@ impl ConnectionIdentity {
     }
 
     /// All principals, the latest one last.
-    pub fn principals(&self) -> impl Iterator<Item = &Principal> {
+    pub fn principals(&self) -> impl Iterator<Item = &Principal> + Clone {
         self.principals.iter().map(|(principal, _)| principal)
     }
 

@@ -2,21 +2,23 @@
 //!
 //! Many clients can share an address, so three rules keep one of them from locking out the rest:
 //!
-//! - Each key has its own delay, and so has the admin token.
+//! - Each name has its own delay, and so has the admin token. Whether a key has that name makes no
+//!   difference, so a delay does not show it.
 //! - Repeating a wrong secret does not count as another guess.
 //! - A key that has authenticated from an address is not delayed there. Its secret has 256 bits.
 //!   A person chooses the admin token and passwords, so they have no such exemption.
 //!
-//! An IPv6 host can change its address for each guess, so guesses at those two also count toward a
-//! higher limit of their /64 network. One address alone cannot reach that limit.
+//! An IPv6 host can change its address for each guess, so guesses also count toward a higher limit of their
+//! /64 network, which delays only the secrets that a person has chosen. One address alone cannot reach that limit.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;
 use std::time::Duration;
 
 use rollcall_meta_core::auth::PasswordClaim;
 use rollcall_protocol::machine::Instant;
-use rollcall_protocol::model::names::RegistrationOwner;
+use rollcall_protocol::model::names::OwnerTag;
 use rollcall_protocol::support::address_key::AddressKey;
 use sha2::{Digest, Sha256};
 
@@ -26,58 +28,69 @@ use crate::limits;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GuessTarget {
     AdminToken,
-    /// The secret of an existing access key.
-    Key(RegistrationOwner),
-    /// The chosen password of an access key.
-    Password(RegistrationOwner),
-    /// The password of a user without a key. Anyone can invent names, so they share a few groups.
-    Provisional(u8),
-    /// The secret of a key that does not exist.
-    UnknownKey,
+    /// The secret or password of a name.
+    Name(OwnerTag),
+    /// Anyone can invent names, so beyond a limit those of one address share a few groups.
+    Group(u8),
+}
+
+impl GuessTarget {
+    /// The target of a credential with this user name.
+    pub fn of_name(name: &str) -> Self {
+        Self::Name(OwnerTag::of(name))
+    }
+
+    /// The target of a bearer token, which is `NAME:SECRET` or the admin token.
+    pub fn of_bearer(given: &str) -> Self {
+        given.split_once(':').map_or(Self::AdminToken, |(name, _)| Self::of_name(name))
+    }
+}
+
+/// How hard a right credential is to guess.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SecretKind {
+    /// A password or the admin token.
+    Chosen,
+    /// A generated secret, or its signature.
+    Generated,
+    /// The result of a login. It is never delayed.
+    Token,
 }
 
 /// A credential that was checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attempt {
     target: GuessTarget,
-    /// A hash of the credential if it is wrong.
-    wrong: Option<[u8; 16]>,
+    /// The kind of a right credential, or a hash of a wrong one.
+    result: Result<SecretKind, [u8; 16]>,
 }
 
 impl Attempt {
-    /// Describes the check of a credential that consists of `parts`.
-    pub fn new(target: GuessTarget, parts: &[&str], is_right: bool) -> Self {
-        let wrong = (!is_right).then(|| {
+    /// Describes the check of a credential that consists of `parts`. `right` is its kind, unless it is wrong.
+    pub fn new(target: GuessTarget, parts: &[&str], right: Option<SecretKind>) -> Self {
+        let result = right.ok_or_else(|| {
             let add = |hash: Sha256, part: &&str| hash.chain_update(part).chain_update([0xff]);
             let digest = parts.iter().fold(Sha256::new(), add).finalize();
             std::array::from_fn(|at| digest[at])
         });
-        Self { target, wrong }
+        Self { target, result }
     }
 
     /// Describes the check of a chosen password.
     pub fn of_password(claim: &PasswordClaim, is_right: bool) -> Self {
-        let owner = RegistrationOwner::new(&claim.name, Some(claim.generation));
-        let target = claim.salt.map_or(GuessTarget::Password(owner), |salt| {
-            GuessTarget::Provisional(salt[0] % limits::PROVISIONAL_THROTTLE_GROUPS)
-        });
-        let password = claim.password().escape_ascii().to_string();
-        Self::new(target, &[&claim.name, &password], is_right)
+        let parts = [&claim.name, &*String::from_utf8_lossy(claim.password())];
+        Self::new(GuessTarget::of_name(&claim.name), &parts, is_right.then_some(SecretKind::Chosen))
     }
 
     /// Whether a throttle would record nothing of it. Its verdict then depends only on [`Throttle::delay`].
     pub fn leaves_no_record(&self) -> bool {
-        self.wrong.is_none() && !matches!(self.target, GuessTarget::Key(_))
+        matches!(self.result, Ok(SecretKind::Chosen | SecretKind::Token))
     }
 
     /// The network whose limit it counts toward.
-    fn network(&self, address: IpAddr) -> Option<ThrottleKey> {
-        let group = AddressKey::grouped(address);
-        let is_chosen = matches!(
-            self.target,
-            GuessTarget::AdminToken | GuessTarget::Password(_) | GuessTarget::Provisional(_)
-        );
-        (group.is_network() && is_chosen).then_some((group, self.target))
+    fn network(&self, address: IpAddr) -> Option<AddressKey> {
+        let is_guessable = matches!(self.result, Ok(SecretKind::Chosen) | Err(_));
+        Some(AddressKey::grouped(address)).filter(|it| it.is_network() && is_guessable)
     }
 }
 
@@ -112,13 +125,17 @@ impl EstablishedKeys {
     /// Whether an attempt is right, and exempt from delays.
     pub fn admits(&self, address: IpAddr, attempt: &Attempt) -> bool {
         let key = (AddressKey::exact(address), attempt.target);
-        attempt.wrong.is_none() && self.0.iter().any(|it| it.contains(&key))
+        match attempt.result {
+            Ok(SecretKind::Token) => true,
+            Ok(SecretKind::Generated) => self.0.iter().any(|it| it.contains(&key)),
+            Ok(SecretKind::Chosen) | Err(_) => false,
+        }
     }
 
     /// Records an attempt whose verdict is [`Verdict::Right`].
     pub fn insert(&mut self, address: IpAddr, attempt: &Attempt) {
         let [recent, older] = &mut self.0;
-        if matches!(attempt.target, GuessTarget::Key(_))
+        if attempt.result == Ok(SecretKind::Generated)
             && recent.insert((AddressKey::exact(address), attempt.target))
             && recent.len() >= limits::AUTH_ESTABLISHED_MAX
         {
@@ -156,16 +173,18 @@ impl Failures {
 impl Throttle {
     /// Records an attempt from `address`, and decides how to answer it.
     pub fn judge(&mut self, now: Instant, address: IpAddr, attempt: &Attempt) -> Verdict {
-        let key = (AddressKey::exact(address), attempt.target);
-        let (network, wait) = (attempt.network(address), self.delay(now, address, attempt));
-        match attempt.wrong {
-            None if wait.is_zero() || self.established.admits(address, attempt) => {
+        let key = self.key_of(now, AddressKey::exact(address), attempt.target);
+        let wait = self.delay(now, address, attempt);
+        match attempt.result {
+            Ok(_) if wait.is_zero() || self.established.admits(address, attempt) => {
                 self.established.insert(address, attempt);
                 Verdict::Right
             }
-            Some(hash) if self.is_repeated(now, key, hash) => Verdict::Wrong(Duration::ZERO),
-            Some(hash) if wait.is_zero() => {
+            Err(hash) if self.is_repeated(now, key, hash) => Verdict::Wrong(Duration::ZERO),
+            Err(hash) if wait.is_zero() => {
                 let delay = self.record_failure(now, key, hash);
+                let network =
+                    attempt.network(address).map(|it| self.key_of(now, it, attempt.target));
                 let network =
                     network.filter(|&it| delay.is_zero() && !self.is_repeated(now, it, hash));
                 Verdict::Wrong(network.map_or(delay, |it| self.record_failure(now, it, hash)))
@@ -176,9 +195,31 @@ impl Throttle {
 
     /// How long `address` must wait before such an attempt counts.
     pub fn delay(&self, now: Instant, address: IpAddr, attempt: &Attempt) -> Duration {
-        let of_network = attempt.network(address).map(|it| self.wait(now, it));
-        let of_address = self.wait(now, (AddressKey::exact(address), attempt.target));
-        of_address.max(of_network.unwrap_or_default())
+        let sources = attempt.network(address).into_iter().chain([AddressKey::exact(address)]);
+        let waits = sources.map(|it| self.wait(now, self.key_of(now, it, attempt.target)));
+        waits.max().unwrap_or_default()
+    }
+
+    /// Whether `address` has made this wrong attempt before, so that it is no further guess.
+    pub fn has_seen(&self, now: Instant, address: IpAddr, attempt: &Attempt) -> bool {
+        let key = self.key_of(now, AddressKey::exact(address), attempt.target);
+        attempt.result.is_err_and(|hash| self.is_repeated(now, key, hash))
+    }
+
+    /// The record that counts the attempts at `target`. Invented names must not push the others out of the table.
+    fn key_of(&self, now: Instant, address: AddressKey, target: GuessTarget) -> ThrottleKey {
+        let GuessTarget::Name(tag) = target else {
+            return (address, target);
+        };
+        let all = (address, GuessTarget::AdminToken)..(address, GuessTarget::Group(0));
+        let recent = self.failures.range(all).filter(|(_, it)| !it.is_expired(now));
+        if self.recent_failures(now, (address, target)).is_some()
+            || recent.count() < limits::AUTH_NAMES_PER_ADDRESS_MAX
+        {
+            return (address, target);
+        }
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(tag);
+        (address, GuessTarget::Group(hash as u8 % limits::AUTH_NAME_GROUPS))
     }
 
     fn recent_failures(&self, now: Instant, key: ThrottleKey) -> Option<&Failures> {
@@ -231,15 +272,16 @@ mod tests {
     const NOW: Instant = Instant(1);
 
     fn key(name: &str) -> GuessTarget {
-        GuessTarget::Key(RegistrationOwner::new(name, Some(1)))
+        GuessTarget::of_name(name)
     }
 
     fn right(target: GuessTarget) -> Attempt {
-        Attempt::new(target, &[], true)
+        let kind = if target == AdminToken { SecretKind::Chosen } else { SecretKind::Generated };
+        Attempt::new(target, &[], Some(kind))
     }
 
     fn wrong(target: GuessTarget, guess: usize) -> Attempt {
-        Attempt::new(target, &[&guess.to_string()], false)
+        Attempt::new(target, &[&guess.to_string()], None)
     }
 
     /// Guesses until the address must wait one second.
@@ -286,15 +328,46 @@ mod tests {
 
     #[test]
     fn an_established_key_is_not_delayed_but_a_chosen_secret_is() {
-        let password = GuessTarget::Password(RegistrationOwner::new("orders", Some(1)));
-        for (target, is_exempt) in [(key("orders"), true), (AdminToken, false), (password, false)] {
+        let password = Attempt::new(key("orders"), &[], Some(SecretKind::Chosen));
+        let cases = [(right(key("orders")), true), (right(AdminToken), false), (password, false)];
+        for (attempt, is_exempt) in cases {
             let mut throttle = Throttle::default();
-            assert_eq!(throttle.judge(NOW, REMOTE, &right(target)), Verdict::Right);
-            exhaust(&mut throttle, target);
+            assert_eq!(throttle.judge(NOW, REMOTE, &attempt), Verdict::Right);
+            exhaust(&mut throttle, attempt.target);
 
-            let verdict = throttle.judge(NOW, REMOTE, &right(target));
+            let verdict = throttle.judge(NOW, REMOTE, &attempt);
 
             assert_eq!(verdict == Verdict::Right, is_exempt);
+        }
+    }
+
+    #[test]
+    fn a_login_token_is_never_delayed() {
+        let mut throttle = Throttle::default();
+        exhaust(&mut throttle, key("orders"));
+
+        let token = Attempt::new(key("orders"), &[], Some(SecretKind::Token));
+
+        assert_eq!(throttle.judge(NOW, REMOTE, &token), Verdict::Right);
+    }
+
+    #[test]
+    fn invented_names_take_bounded_room_and_do_not_free_a_guesser() {
+        let mut throttle = Throttle::default();
+        exhaust(&mut throttle, key("orders"));
+
+        for number in 0..2 * limits::AUTH_FAILURE_ENTRIES_MAX {
+            throttle.judge(NOW, REMOTE, &wrong(key(&number.to_string()), number));
+        }
+
+        let records_max =
+            limits::AUTH_NAMES_PER_ADDRESS_MAX + usize::from(limits::AUTH_NAME_GROUPS);
+        assert_eq!(throttle.failures.len(), records_max);
+        for name in ["orders", "another"] {
+            assert!(matches!(
+                throttle.judge(NOW, REMOTE, &wrong(key(name), 99_999)),
+                Verdict::Wait(_)
+            ));
         }
     }
 

@@ -31,6 +31,8 @@ use crate::gateway::{Caller, Principal, Protocol};
 
 /// The first link protocol in which lease messages have the age of a text.
 pub const TEXT_AGE_PROTOCOL: u8 = 13;
+/// The first link protocol in which the proofs of the caller follow a lease message.
+pub const PROOF_PROTOCOL: u8 = 17;
 
 const BACKDATING_MS: u64 = 600_000;
 const OUTDATED_TRANSIT_MIN: Duration = Duration::from_millis(BACKDATING_MS / 2);
@@ -41,7 +43,11 @@ const FINAL_NANOS: u32 = 1;
 /// Encodes a message for a link with this protocol.
 pub fn encode(message: &LeaseMessage, protocol: u8) -> Vec<u8> {
     match protocol {
-        TEXT_AGE_PROTOCOL.. => return message.encode(),
+        PROOF_PROTOCOL.. => return message.encode(),
+        TEXT_AGE_PROTOCOL.. => {
+            let bytes = bincode::DefaultOptions::new().serialize(message);
+            return bytes.expect("plain data without a size limit always serializes");
+        }
         TYPED_PROTOCOL => return protocol_12::encode(message),
         _ => {}
     }
@@ -62,7 +68,8 @@ pub fn encode(message: &LeaseMessage, protocol: u8) -> Vec<u8> {
 /// Decodes a message that has arrived at `wall_ms` on a link with this protocol. Returns `None` if it is malformed.
 pub fn decode(bytes: &[u8], protocol: u8, wall_ms: u64) -> Option<LeaseMessage> {
     match protocol {
-        TEXT_AGE_PROTOCOL.. => return LeaseMessage::decode(bytes),
+        PROOF_PROTOCOL.. => return LeaseMessage::decode(bytes),
+        TEXT_AGE_PROTOCOL.. => return bincode::DefaultOptions::new().deserialize(bytes).ok(),
         TYPED_PROTOCOL => return protocol_12::decode(bytes),
         _ => {}
     }

@@ -69,7 +69,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         let key = (grant.service().clone(), filter.clone(), grant.owner_tag());
         // A refusal or a change of the access keys may have ended the subscription.
         if let Some(polled) = poller.polled.get_mut(&key)
-            && poller.grants.subscription(&key.0, &polled.name).is_some()
+            && poller.grants.renew_subscription(grant, &polled.name)
         {
             if let Err(refusal) = self.condition.refuse_once_if_moving(now, previous_at) {
                 return self.respond(call, Err(refusal));

@@ -3,11 +3,13 @@
 //! A gRPC client cannot be notified that a registration has ended, and some SDKs never repeat one that
 //! was denied. They all register again after a reconnect. So a connection is closed when it has
 //! nothing left, or when it may have what it lacks. A grace period then covers its other publishers.
+//! It is also closed when its credential ends, because an idle client does not show that it has another.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_cluster::history::Cause;
-use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::auth::{Permission, Proof};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_protocol::model::names::{ConnectId, DataInfoId};
@@ -22,6 +24,10 @@ pub(super) struct Reregistration {
     has_regained: bool,
     /// Since when the client's token stands for no key. An idle client does not show its next one.
     token_stale_since: Option<Instant>,
+    /// When the token from Nacos expires on which the registrations rest, in Unix milliseconds.
+    nacos_token_expires_ms: Option<u64>,
+    /// The next change of the keys closes the connection.
+    is_cut_off: bool,
     /// Until then, the client gives up a registration or subscription that is refused.
     pub(super) gives_up_until: Instant,
     gave_up_at: Option<Instant>,
@@ -33,6 +39,13 @@ impl Reregistration {
         if now < self.gives_up_until {
             self.gave_up_at.get_or_insert(now);
         }
+    }
+
+    /// Whether the client has logged in here by now. Only a reconnect moves its registrations to that login,
+    /// and without it they would end with the tokens of Nacos.
+    fn has_replaced_nacos_token(&self, wall_ms: u64) -> bool {
+        let since = |at| Duration::from_millis(wall_ms.saturating_sub(at));
+        self.nacos_token_expires_ms.is_some_and(|at| since(at) >= limits::STALE_TOKEN_RETRY)
     }
 
     fn is_due(&self, now: Instant, has_lost_grants: bool) -> bool {
@@ -70,8 +83,19 @@ impl<H: GatewayHost> GatewayTable<H> {
             connection.reregistration = Reregistration {
                 has_regained: connection.grants.has_regained(guard),
                 token_stale_since: None,
+                nacos_token_expires_ms: match login.proof {
+                    Proof::NacosToken { expires_ms } => Some(expires_ms),
+                    Proof::Lasting | Proof::Secret(_) => None,
+                },
                 ..connection.reregistration
             };
+        }
+    }
+
+    /// Records that the keys which are about to be set end a connection's credential.
+    pub fn on_cut_off(&mut self, id: ConnectId) {
+        if let Some(connection) = self.connections.open_mut(id) {
+            connection.reregistration.is_cut_off = true;
         }
     }
 
@@ -101,7 +125,9 @@ impl<H: GatewayHost> GatewayTable<H> {
         let due = self.connections.iter().filter(|it| {
             it.kind == ClientKind::Grpc
                 && !it.is_closing
-                && it.reregistration.is_due(self.now.monotonic, it.grants.has_lost())
+                && (it.reregistration.is_due(self.now.monotonic, it.grants.has_lost())
+                    || it.reregistration.has_replaced_nacos_token(self.now.wall_ms)
+                        && !it.grants.is_empty())
         });
         let due = due.map(|it| it.id).take(limits::RECONNECTS_PER_SWEEP_MAX);
         for id in Vec::from_iter(due) {
@@ -118,12 +144,15 @@ impl<H: GatewayHost> GatewayTable<H> {
         connection.reregistration.has_regained = grants.has_regained(guard);
         // A watcher learns of a lost subscription only by the end of its connection.
         let is_useless = !revoked.is_empty() && (grants.is_empty() || connection.kind.takes_json());
+        let is_cut_off = connection.reregistration.is_cut_off;
         for held in revoked {
             // This fails only on a closing connection.
             let _ = self.withdraw(id, held, Cause::Revoked);
         }
         if is_useless {
             self.close(id, SocketEndedBy::Us(CloseReason::NoRight));
+        } else if is_cut_off {
+            self.close(id, SocketEndedBy::Operator);
         }
     }
 }

@@ -12,7 +12,7 @@ use rollcall_meta_core::{MetaCommand, MetaState};
 use rollcall_protocol::model::names::{ConnectId, DataInfoId};
 
 use super::{WorkerEffect, WorkerHost, gateway};
-use crate::gateway::{KeyChange, Revocation};
+use crate::gateway::{Guard, KeyChange, Revocation};
 use crate::query::AdminCommand;
 use crate::session::Event;
 
@@ -83,14 +83,28 @@ fn on_value_changed(host: &mut impl WorkerHost, id: Option<&DataInfoId>) {
     }
     if id
         .is_none_or(|id| is_access_id(id) || *id == nacos_tokens_id() || *id == closed::record_id())
-        && let Some(change) = reload_keys(host)
     {
+        update_keys(host);
+    }
+    host.perform(WorkerEffect::SettingsChanged);
+}
+
+/// Ends the credentials whose overlap or period is over.
+pub(super) fn end_expired_credentials(host: &mut impl WorkerHost) {
+    let now_ms = host.engine().now().wall_ms;
+    if host.table().guard().keys().is_outdated(now_ms) {
+        update_keys(host);
+    }
+}
+
+/// Loads the access keys, and ends what they do not allow on all connections.
+fn update_keys(host: &mut impl WorkerHost) {
+    if let Some(change) = reload_keys(host) {
         let principals = host.bolt_principals();
         let revocation = Revocation { change, principals, spared: open_gateway_connections(host) };
         host.engine_mut().enqueue(Event::KeysChanged(Arc::new(revocation)));
         host.engine_mut().handle_queued();
     }
-    host.perform(WorkerEffect::SettingsChanged);
 }
 
 fn reload_centers(host: &mut impl WorkerHost) {
@@ -102,7 +116,8 @@ fn reload_centers(host: &mut impl WorkerHost) {
 /// `None` if the keys have not changed.
 fn reload_keys(host: &mut impl WorkerHost) -> Option<KeyChange> {
     let before = host.table().guard().clone();
-    let after = before.reloaded(host.engine_mut().session().settings())?;
+    let (now, settings) = (host.engine().now(), host.engine_mut().session().settings());
+    let after = Guard::new(before.keys().reloaded_at(settings, now.wall_ms)?);
     // This comes first, because a login that the new keys accept saves its registrations.
     host.perform(WorkerEffect::Keys(&after));
     gateway::update(host, |table| table.set_guard(after.clone()));

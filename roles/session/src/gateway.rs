@@ -36,7 +36,7 @@ use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::messages::PollMessage;
 use rollcall_cluster::admission::connections::Admission;
-use rollcall_core::gateway::{EstablishedKeys, Guard};
+use rollcall_core::gateway::{EstablishedKeys, Guard, KeyChange};
 use rollcall_core::limits;
 use rollcall_core::session::WriteEpoch;
 use rollcall_core::session::queries::TransportInfo;
@@ -251,9 +251,9 @@ impl Gateway {
 
     /// Checks further requests against these keys, and reviews the logins of the open connections.
     pub(crate) fn set_keys(&self, guard: &Guard) {
-        self.guard.replace(guard.clone());
+        let before = self.guard.replace(guard.clone());
         self.keys_version.update(|version| version + 1);
-        self.review_logins(guard);
+        self.review_logins(&KeyChange { before, after: guard.clone() });
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {

@@ -170,7 +170,9 @@ impl BoltPermissions {
         let Some((permission, service)) = request.required_permission() else {
             return;
         };
-        let credentials = Credentials::of(frame).filter(|it| !self.has_key_of(id, it));
+        let credentials = Credentials::of(frame).filter(|it| {
+            !self.guard.borrow().needs_no_check(self.principal(id), Credential::Signature(it))
+        });
         let throttled = credentials
             .as_ref()
             .and_then(|it| self.authenticate(id, Credential::Signature(it), session).err());

@@ -61,7 +61,7 @@ pub struct ProtocolRange {
 
 impl ProtocolRange {
     /// The versions that this build supports. A release that adds a version raises only `highest`.
-    pub const SUPPORTED: Self = Self { lowest: 10, highest: 16 };
+    pub const SUPPORTED: Self = Self { lowest: 10, highest: 17 };
 
     /// The release that added the lowest supported version. It also supports the version before it, so
     /// a rolling upgrade of an older cluster passes through it.

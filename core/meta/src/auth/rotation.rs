@@ -3,6 +3,8 @@
 //! A chosen password stands for a derived secret that is never shown and that signs its tokens.
 //! A rotation changes `born_ms`, so a release that knows no other field refuses the replaced secret.
 
+use std::ops::Range;
+
 use hmac::Mac;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +22,10 @@ pub struct KeySecret {
     pub until_ms: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) password_hash: Option<PasswordHash>,
+    /// Set if it only admits the tokens of another secret: the time of that secret. The connections that
+    /// these tokens have opened last as long as that one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    stands_for: Option<u64>,
 }
 
 impl KeySecret {
@@ -70,12 +76,32 @@ impl AccessKey {
         self.secrets(now_ms).any(|it| it.born_ms == born_ms)
     }
 
-    /// Accepts the tokens of another secret for a while, but no password for it.
-    fn accept_tokens(&mut self, born_ms: u64, now_ms: u64, until_ms: u64) {
-        if !self.has_secret(born_ms, now_ms) {
-            self.previous.retain(|it| now_ms < it.until_ms);
-            let secret = KeySecret { born_ms, until_ms, password_hash: None };
-            self.previous.insert(0, secret);
+    /// Whether the clients that have authenticated with this secret still hold the key.
+    #[inline]
+    pub(super) fn keeps_holders_of(&self, born_ms: u64, now_ms: u64) -> bool {
+        born_ms == self.born_ms
+            || self.previous.iter().any(|it| it.born_ms == born_ms && self.has_holders(it, now_ms))
+    }
+
+    /// The aliases bound the number of entries that outlast their tokens.
+    fn has_holders(&self, previous: &KeySecret, now_ms: u64) -> bool {
+        now_ms < previous.until_ms
+            || self.has_generation(previous.born_ms)
+                && previous.stands_for.is_some_and(|it| self.has_secret(it, now_ms))
+    }
+
+    fn forget_ended_secrets(&mut self, now_ms: u64) {
+        let kept = self.previous.iter().filter(|it| self.has_holders(it, now_ms));
+        self.previous = kept.cloned().collect();
+    }
+
+    /// Accepts the tokens with the time `born_ms` for a while, as those of the secret `stands_for`.
+    fn accept_tokens(&mut self, born_ms: u64, stands_for: u64, valid_ms: Range<u64>) {
+        if !self.has_secret(born_ms, valid_ms.start) {
+            self.forget_ended_secrets(valid_ms.start);
+            let (until_ms, stands_for) = (valid_ms.end, Some(stands_for));
+            self.previous
+                .insert(0, KeySecret { born_ms, until_ms, password_hash: None, stands_for });
         }
     }
 
@@ -104,7 +130,7 @@ impl AccessKey {
         };
         self.add_alias(id);
         let until_ms = secret.until_ms.min(now_ms + limits::LINKED_TOKEN_TTL_MS);
-        self.accept_tokens(id, now_ms, until_ms);
+        self.accept_tokens(id, born_ms, now_ms..until_ms);
         true
     }
 
@@ -138,7 +164,11 @@ impl AccessKey {
             self.imported = imported;
         } else if !is_same_key || may_share_password && self.password_hash == existing.password_hash
         {
-            self.accept_tokens(existing.born_ms, now_ms, now_ms + limits::TOKEN_TTL_MS);
+            self.accept_tokens(
+                existing.born_ms,
+                self.born_ms,
+                now_ms..now_ms + limits::TOKEN_TTL_MS,
+            );
         }
         // The ids of the current registrations contain the generation.
         if self.generation() != existing.generation() {
@@ -190,6 +220,7 @@ impl AccessKey {
             born_ms: self.born_ms,
             until_ms: u64::MAX,
             password_hash: self.password_hash.clone(),
+            stands_for: None,
         };
         let previous = self.previous.iter().filter(move |it| now_ms < it.until_ms);
         std::iter::once(current).chain(previous.cloned())
@@ -250,12 +281,11 @@ impl AccessKey {
         now_ms: u64,
         until_ms: u64,
     ) -> Result<(), TooManySecrets> {
-        let previous: Vec<_> = self
-            .secrets(now_ms)
-            .map(|it| KeySecret { until_ms: it.until_ms.min(until_ms), ..it })
-            .filter(|it| now_ms < it.until_ms)
-            .collect();
-        if previous.iter().filter(|it| it.is_credential()).count() > limits::PREVIOUS_SECRETS_MAX {
+        let all = self.secrets(now_ms).take(1).chain(self.previous.iter().cloned());
+        let previous: Vec<_> =
+            all.map(|it| KeySecret { until_ms: it.until_ms.min(until_ms), ..it }).collect();
+        let credentials = previous.iter().filter(|it| now_ms < it.until_ms && it.is_credential());
+        if credentials.count() > limits::PREVIOUS_SECRETS_MAX {
             return Err(TooManySecrets);
         }
         self.previous = previous;
@@ -263,6 +293,7 @@ impl AccessKey {
         self.born_ms = now_ms.max(self.born_ms.saturating_add(1));
         self.password_hash = password_hash;
         self.imported_password = None;
+        self.forget_ended_secrets(now_ms);
         Ok(())
     }
 

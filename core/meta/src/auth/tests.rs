@@ -108,7 +108,7 @@ fn a_signature_is_valid_only_for_its_key_and_time() {
     let keys = keys(&[("one", &one), ("other", &other)]);
     let secret = one.secret(&root(), "one");
     let good = signed("one", &secret, NOW);
-    assert_eq!(keys.authenticate(&good, NOW), Some("one"));
+    assert_eq!(keys.authenticate(&good, NOW).unwrap().0, "one");
 
     // Clients sign for the current five-minute window, and clocks differ.
     for (now, is_good) in [
@@ -144,7 +144,7 @@ fn a_password_yields_a_token_that_expires() {
 
     let token = keys.log_in("one", &secret, NOW).expect("the right one");
 
-    assert_eq!(keys.verify_token(&token, NOW), Some("one"));
+    assert_eq!(keys.verify_token(&token, NOW).unwrap().0, "one");
     assert_eq!(keys.verify_token(&token, NOW + limits::TOKEN_TTL_MS), None);
     for forged in [
         token.replace("one", ANONYMOUS),
@@ -168,7 +168,7 @@ fn secrets_and_tokens_are_as_specified() {
         shop.secret(&root().hardened("prod"), "shop"),
         "FRLLDWTDQTIQ602zWiRI9p_BA4cZkhCEXheY5AtkviQ"
     );
-    assert_eq!(keys(&[("shop", &shop)]).verify_token(token, NOW), Some("shop"));
+    assert_eq!(keys(&[("shop", &shop)]).verify_token(token, NOW).unwrap().0, "shop");
 }
 
 fn hash(digit: &str) -> PasswordHash {

@@ -14,7 +14,11 @@ pub const AUTH_WAIT_MAX: Duration = Duration::from_secs(60);
 pub const AUTH_FAILURE_TTL: Duration = Duration::from_secs(600);
 /// Maximum number of pairs of address and key whose wrong secrets a node tracks. The pair with the
 /// fewest makes room for another.
-pub const AUTH_FAILURE_ENTRIES_MAX: usize = 4_096;
+pub const AUTH_FAILURE_ENTRIES_MAX: usize = 8_192;
+/// Maximum number of names for which one address has a delay of its own.
+pub const AUTH_NAMES_PER_ADDRESS_MAX: usize = 128;
+/// Number of delays that its further names share.
+pub const AUTH_NAME_GROUPS: u8 = 32;
 /// Maximum number of wrong secrets that are remembered for each such pair, so that repeating one
 /// does not count again.
 pub const AUTH_WRONG_SECRETS_MAX: usize = 32;
@@ -59,8 +63,6 @@ pub const PROVISIONAL_WAIT_MAX: Duration = Duration::from_secs(2);
 pub const LATE_LOGINS_MAX: usize = 1_024;
 /// How often a node looks for the keys of those passwords while no key changes.
 pub const LATE_LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of separate delays that the provisional logins of one address can have.
-pub const PROVISIONAL_THROTTLE_GROUPS: u8 = 32;
 /// How long provisional tokens work after their login was linked to a key.
 pub const LINKED_TOKEN_TTL_MS: u64 = 10 * 60_000;
 /// How long a restore hashes generated secrets to link their provisional logins. The next login links the others.

@@ -128,6 +128,10 @@ impl Listener {
         })
     }
 
+    fn is_denied(&self) -> bool {
+        self.listens.values().all(|it| !it.is_allowed)
+    }
+
     /// Forgets the notifications of one listen. Returns the one in flight, with its number.
     fn settle(&mut self, key: &ListenKey) -> Option<(u64, SentNotification)> {
         self.due.remove(key);
@@ -189,6 +193,15 @@ impl ConfigListeners {
     /// The entries that a client listens to.
     pub fn listens_of(&self, id: ListenerId) -> impl Iterator<Item = &ListenKey> {
         self.listeners.get(&id).into_iter().flat_map(|it| it.listens.keys())
+    }
+
+    /// Fails if a client may read none of the entries that it listens to.
+    pub fn check_listens(&self, id: ListenerId, guard: &Guard) -> Result<(), Refusal> {
+        let denied = self.listeners.get(&id).filter(|it| it.is_denied());
+        let first = denied.and_then(|it| it.listens.first_key_value());
+        first.map_or(Ok(()), |(key, it)| {
+            guard.check_config(&it.grant, Permission::ReadConfig, &key.key)
+        })
     }
 
     /// Like [`ClientAccess::check`], for the listens of a client.
@@ -439,10 +452,11 @@ impl ConfigListeners {
     }
 
     /// Silences the listens that `guard` does not allow. Those that it allows again are notified,
-    /// because they may have missed a change.
+    /// because they may have missed a change. A long poll that has lost its last listen becomes ready too.
     pub fn on_keys_changed(&mut self, guard: &Guard) {
         for (&id, listener) in &mut self.listeners {
-            if listener.check_permissions(guard) {
+            let is_waiting = matches!(id, ListenerId::Poll(_)) && !listener.is_denied();
+            if listener.check_permissions(guard) || is_waiting && listener.is_denied() {
                 self.ready.insert(id);
             }
         }

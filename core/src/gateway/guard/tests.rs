@@ -1,5 +1,6 @@
 //! Tests of the guard, and helpers for the tests of its neighbors.
 
+mod endings;
 mod logins;
 
 use rollcall_cluster::link::Secret;
@@ -42,7 +43,7 @@ pub(crate) fn service(name: &str) -> DataInfoId {
 }
 
 pub(crate) fn caller(name: &str, born_ms: u64) -> Caller {
-    let principal = Principal { name: name.into(), generation: Some(born_ms) };
+    let principal = Principal::key(name, born_ms);
     caller_of(Some(principal))
 }
 

@@ -45,6 +45,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_cluster::history::Cause;
+use rollcall_meta_core::auth::Proof;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{NodeId, OwnerTag};
 use rollcall_protocol::model::traffic::ClientTraffic;
@@ -274,6 +275,7 @@ impl Lease {
             && self.terms == *terms
             && !self.awaits_repeat
             && self.holder.login == caller.login
+            && self.holder.proofs() == caller.proofs()
     }
 
     /// Takes the caller and the terms of a registration.
@@ -318,8 +320,8 @@ impl Lease {
         matches!(self.series, Series::Accepted(_))
     }
 
-    /// Lets the credentials of a heartbeat stand behind a lease without an owner. Returns true if it
-    /// has to be published again, for a grant with that login.
+    /// Lets the credentials of a heartbeat stand behind a lease. Returns true if it has to be published
+    /// again, for a grant with those credentials.
     pub(super) fn adopt_login(&mut self, caller: &Caller) -> bool {
         let login = caller.principal.as_ref().or(caller.login.as_deref());
         let is_new = self.holder.principal.is_none()
@@ -327,6 +329,22 @@ impl Lease {
             && login != self.holder.login.as_deref();
         if is_new {
             self.holder.login = login.cloned().map(Arc::new);
+        }
+        is_new || self.adopt_proof(caller)
+    }
+
+    /// Like [`Self::adopt_login`], only for another secret of the lease's owner.
+    pub(super) fn adopt_proof(&mut self, caller: &Caller) -> bool {
+        let Some((owner, later)) = self.holder.principal.as_mut().zip(caller.principal.as_ref())
+        else {
+            return false;
+        };
+        let is_new = later.proof != owner.proof
+            && later.proof != Proof::Lasting
+            && later.name == owner.name
+            && !owner.is_certificate();
+        if is_new {
+            owner.proof = later.proof;
         }
         is_new
     }

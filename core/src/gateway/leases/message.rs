@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bincode::Options;
+use rollcall_meta_core::auth::Proof;
 use rollcall_protocol::model::names::NodeCore;
 use rollcall_protocol::refusal::Refusal;
 use serde::{Deserialize, Serialize};
@@ -109,18 +110,30 @@ pub enum OfferOutcome {
 }
 
 impl LeaseMessage {
-    /// Encodes the message in the current link protocol.
+    /// Encodes the message in the current link protocol. The proofs of its caller follow it.
     pub fn encode(&self) -> Vec<u8> {
         // `serialize` would walk the message twice, first for its size.
         let mut bytes = Vec::with_capacity(USUAL_MESSAGE_BYTES);
-        let written = bincode::DefaultOptions::new().serialize_into(&mut bytes, self);
+        let proofs = match &self.content {
+            LeaseContent::Write(LeaseWrite { caller, .. })
+            | LeaseContent::Offer(LeaseOffer { holder: caller, .. }) => Some(caller.proofs()),
+            _ => None,
+        };
+        let written = bincode::DefaultOptions::new().serialize_into(&mut bytes, &(self, proofs));
         written.expect("plain data without a size limit always serializes");
         bytes
     }
 
     /// Decodes a message of the current link protocol. Returns `None` if it is malformed.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        bincode::DefaultOptions::new().deserialize(bytes).ok()
+        let (mut message, proofs): (Self, Option<[Proof; 2]>) =
+            bincode::DefaultOptions::new().deserialize(bytes).ok()?;
+        if let LeaseContent::Write(LeaseWrite { caller, .. })
+        | LeaseContent::Offer(LeaseOffer { holder: caller, .. }) = &mut message.content
+        {
+            caller.set_proofs(proofs?);
+        }
+        Some(message)
     }
 
     /// Whether it passes a lease to its home, or to the node that keeps its copy.

@@ -5,6 +5,7 @@ mod homes;
 mod overload;
 
 use rollcall_cluster::history::Cause;
+use rollcall_meta_core::auth::Proof;
 use rollcall_protocol::model::names::NodeId;
 use rollcall_protocol::nacos::Instance;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
@@ -25,7 +26,7 @@ fn shop() -> DataInfoId {
 }
 
 fn caller(key: Option<&str>) -> Caller {
-    let principal = key.map(|name| Principal { name: name.into(), generation: Some(1) });
+    let principal = key.map(|name| Principal::key(name, 1));
     Caller::new(principal, ([10, 0, 0, 7], 5_000).into(), Protocol::V1)
 }
 
@@ -555,5 +556,38 @@ fn a_key_replaces_or_ends_the_lease_that_its_user_has_registered_under_a_certifi
         cluster.send_as(1, Some("a"), request);
 
         assert_eq!(cluster.removals, [cause]);
+    }
+}
+
+#[test]
+fn a_lease_and_its_copy_rest_on_the_secret_of_the_last_request_at_any_node() {
+    let with_secret = |born_ms| Caller {
+        principal: Some(Principal::key("a", 1).with_proof(Proof::Secret(born_ms))),
+        ..caller(None)
+    };
+    let requests = [[put("one", 60), put("one", 60)], [register(ADDRESS), beat(ADDRESS, LIGHT)]];
+    for ([first, renewal], node) in requests.iter().flat_map(|it| [(it, 1), (it, 2), (it, 3)]) {
+        let mut cluster = TestCluster::new(3);
+        let secrets = |cluster: &mut TestCluster| {
+            let mut proofs = Vec::new();
+            for machine in cluster.machines.values_mut() {
+                let record = |holder: &Caller, _: &DataInfoId| {
+                    proofs.push(holder.proofs()[0]);
+                    true
+                };
+                machine.retain(record, &mut Vec::new());
+            }
+            proofs.dedup();
+            proofs
+        };
+        cluster.request(node, &with_secret(1), first.clone());
+        cluster.wait(1_000);
+        assert_eq!(secrets(&mut cluster), [Proof::Secret(1)]);
+
+        cluster.request(node, &with_secret(2), renewal.clone());
+        cluster.wait(1_000);
+
+        assert_eq!(secrets(&mut cluster), [Proof::Secret(2)]);
+        assert!(cluster.removals.is_empty());
     }
 }

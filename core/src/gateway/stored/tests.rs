@@ -154,7 +154,7 @@ fn describe(instance: &InstanceKey, change: &InstanceChange) -> String {
 }
 
 fn key(name: &str) -> Author {
-    let principal = Principal { name: name.into(), generation: Some(1) };
+    let principal = Principal::key(name, 1);
     Author { principal: Some(principal), ..Author::default() }
 }
 

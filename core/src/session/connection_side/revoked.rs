@@ -43,9 +43,10 @@ pub(super) struct RevokedRegistrations {
 }
 
 impl RevokedRegistrations {
-    /// Closes the connections that have regained a permission.
+    /// Closes the connections that have regained a permission, or lost their credential.
     pub(super) fn on_keys_changed(&mut self, revocation: &Arc<Revocation>, out: &mut Vec<Effect>) {
         self.latest = Some(Arc::clone(revocation));
+        out.extend(revocation.cut_off_connections().map(Effect::Close));
         for (&connect_id, lost) in &self.by_connection {
             if lost.iter().any(|it| it.is_allowed(connect_id, revocation)) {
                 out.push(Effect::Close(connect_id));

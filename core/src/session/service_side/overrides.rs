@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::auth::{Permission, Proof};
 use rollcall_meta_core::membership::lacks_session_node;
 use rollcall_meta_core::overrides::{self, Author, Override, OverrideEnds, ServiceOverrides};
 use rollcall_protocol::instance_text::InstanceAddress;
@@ -144,7 +144,7 @@ fn may_publish(guard: &Guard, author: &Author, service: &DataInfoId) -> bool {
         Author::Operator => return true,
         Author::Anonymous => None,
         Author::Key { name, generation } => {
-            Some(Principal { name: name.clone(), generation: *generation })
+            Some(Principal { name: name.clone(), generation: *generation, proof: Proof::Lasting })
         }
     };
     guard.allows(principal.as_ref(), Permission::Publish, service)

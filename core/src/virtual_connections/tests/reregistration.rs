@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use rollcall_meta_core::auth::Proof;
+
 use super::*;
 use crate::gateway::Principal;
 use crate::gateway::tests::{guard, key, service};
@@ -62,4 +64,28 @@ fn a_client_with_a_stale_token_reconnects_only_if_it_lacks_something() {
 
     assert_eq!(wait(limits::STALE_TOKEN_RETRY.as_secs() - 1), [true, true]);
     assert_eq!(wait(3), [true, false]);
+}
+
+#[test]
+fn a_provider_with_a_token_from_nacos_reconnects_once_it_has_replaced_that_token() {
+    let mut node = Node::new();
+    let clients = [node.provider("x"), node.provider("y"), node.table.open_grpc(PEER, PEER)];
+    let of_nacos = Proof::NacosToken { expires_ms: node.table.now.wall_ms + 10_000 };
+    for (id, proof) in clients.into_iter().zip([of_nacos, Proof::Secret(1), of_nacos]) {
+        node.table.set_login(
+            id,
+            &keys(&["a"]),
+            &Arc::new(Principal::key("k", 1).with_proof(proof)),
+        );
+    }
+    let mut wait = |seconds| {
+        for _ in 0..seconds {
+            clients.into_iter().for_each(|id| node.table.mark_active(id));
+            node.run(1_000);
+        }
+        clients.map(|id| node.table.is_open(id))
+    };
+
+    assert_eq!(wait(limits::STALE_TOKEN_RETRY.as_secs() + 9), [true; 3]);
+    assert_eq!(wait(3), [false, true, true]);
 }

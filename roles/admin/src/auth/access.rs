@@ -10,7 +10,7 @@ use rollcall_base::config::MaskedString;
 use rollcall_base::http::access::{AccessPolicy, bearer, is_operator_certificate};
 use rollcall_base::http::browser::is_from_browser;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::gateway::{GuessTarget, Principal};
+use rollcall_core::gateway::{GuessTarget, SecretKind};
 use rollcall_io::clock::Clock;
 use rollcall_io::http::{OverTls, Preparation, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
@@ -230,10 +230,10 @@ fn authenticate(
         return by_certificate().unwrap_or(CredentialCheck::Missing);
     };
     let checked = if head.extensions.get::<VerifiedSecret>().is_some() {
-        Ok(identify(policy, given, meta_state).1)
+        Ok(identify(policy, given, meta_state))
     } else {
         let verified = check_secret(policy, given, peer, meta_state);
-        verified.map(|it| identify(policy, it?.reveal(), meta_state).1)
+        verified.map(|it| identify(policy, it?.reveal(), meta_state))
     };
     match checked {
         Ok(Some(grant)) => CredentialCheck::Valid(grant),
@@ -279,34 +279,26 @@ pub(crate) fn check_secret(
         let born_ms = login::check_claim(policy, &claim, peer)?;
         return Ok(born_ms.map(|born_ms| login::credential(root, &claim.name, born_ms)));
     }
-    let (target, grant) = identify(policy, given, meta_state);
-    let is_right = match target {
+    let is_right = match identify(policy, given, meta_state).map(|it| it.method) {
         // A Nacos client that was redirected here is not guessing.
-        _ if grant.is_none() && is_issued_token(given) => Ok(false),
-        GuessTarget::AdminToken => policy.check_token(given, peer, needs_key(policy, meta_state)),
-        target => policy.judge(target, given, peer, grant.is_some()),
+        None if is_issued_token(given) => Ok(false),
+        Some(AuthMethod::Key(_)) => {
+            policy.judge(GuessTarget::of_bearer(given), given, peer, Some(SecretKind::Generated))
+        }
+        _ => policy.check_token(given, peer, needs_key(policy, meta_state)),
     }?;
     Ok(is_right.then(|| MaskedString::new(given.to_owned())))
 }
 
-/// Returns the secret that a bearer token claims to be, and its grant if it is right.
-fn identify(
-    policy: &AccessPolicy,
-    given: &str,
-    meta_state: &MetaState,
-) -> (GuessTarget, Option<AdminGrant>) {
+/// Returns the grant of a bearer token, if it is right.
+fn identify(policy: &AccessPolicy, given: &str, meta_state: &MetaState) -> Option<AdminGrant> {
     if policy.is_token(given) {
-        let grant = AuthMethod::Token.with(AdminRole::Administer);
-        return (GuessTarget::AdminToken, Some(grant));
+        return Some(AuthMethod::Token.with(AdminRole::Administer));
     }
-    let (name, secret) = given.rsplit_once(':').unwrap_or_default();
-    let (Some(key), Some(root)) = (EffectiveKey::find(meta_state, name), &policy.root_secret)
-    else {
-        return (GuessTarget::AdminToken, None);
-    };
-    let is_right = key.match_secret(root, name, secret, Clock::now().wall_ms).is_some();
-    let grant = is_right.then(|| AuthMethod::Key(name.into()).with(key.power()));
-    (GuessTarget::Key(Principal::key(name, key.generation()).owner()), grant)
+    let (name, secret) = given.rsplit_once(':')?;
+    let key = EffectiveKey::find(meta_state, name)?;
+    key.match_secret(policy.root_secret.as_ref()?, name, secret, Clock::now().wall_ms)?;
+    Some(AuthMethod::Key(name.into()).with(key.power()))
 }
 
 fn grant(

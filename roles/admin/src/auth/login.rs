@@ -7,7 +7,7 @@ use rollcall_base::auth::node_guard::PasswordDelay;
 use rollcall_base::config::MaskedString;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_cluster::link::Secret;
-use rollcall_core::gateway::{GuessTarget, Principal};
+use rollcall_core::gateway::{GuessTarget, SecretKind};
 use rollcall_meta_core::auth::{AccessKey, PasswordClaim, derive_secret};
 
 use crate::node::AdminNode;
@@ -29,11 +29,13 @@ impl Login<'_> {
         policy: &AccessPolicy,
     ) -> Result<Option<MaskedString>, Duration> {
         let Self { name, password, peer } = self;
-        let judge =
-            |target, is_right| policy.judge(target, &format!("{name}:{password}"), peer, is_right);
+        let judge = |is_right: bool| {
+            let right = is_right.then_some(SecretKind::Generated);
+            policy.judge(GuessTarget::of_name(name), &format!("{name}:{password}"), peer, right)
+        };
         let key = AccessKey::find(&node.meta(), name);
         let (Some(key), Some(root)) = (key, &policy.root_secret) else {
-            return judge(GuessTarget::AdminToken, false).map(|_| None);
+            return judge(false).map(|_| None);
         };
         let born_ms = match key.password_claim(root, name, password, node.wall_ms()) {
             Some(claim) => {
@@ -46,8 +48,7 @@ impl Login<'_> {
             }
             None => {
                 let born_ms = key.match_secret(root, name, password.trim(), node.wall_ms());
-                let owner = Principal::key(name, key.generation()).owner();
-                judge(GuessTarget::Key(owner), born_ms.is_some())?;
+                judge(born_ms.is_some())?;
                 born_ms
             }
         };

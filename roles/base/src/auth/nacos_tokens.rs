@@ -3,7 +3,7 @@
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation};
 use rollcall_core::gateway::Principal;
 use rollcall_core::limits;
-use rollcall_meta_core::auth::AccessKeys;
+use rollcall_meta_core::auth::{AccessKeys, Proof};
 use serde::Deserialize;
 
 #[derive(Deserialize)]
@@ -25,6 +25,7 @@ pub(super) fn verify(keys: &AccessKeys, token: &str, now_ms: u64) -> Option<Prin
     });
     let NacosClaims { sub, exp } = decoded?.claims;
     let key = keys.find(&sub)?;
+    let proof = Proof::NacosToken { expires_ms: exp.saturating_mul(1_000) };
     (now_ms / 1_000 <= exp && key.has_imported_secret(now_ms))
-        .then(|| Principal::key(&sub, key.generation()))
+        .then(|| Principal::key(&sub, key.generation()).with_proof(proof))
 }

@@ -14,7 +14,9 @@ use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::Preparation;
 use rollcall_meta_core::MetaState;
-use rollcall_meta_core::auth::{AccessKey, LoginLink, PasswordClaim, PasswordHash, PasswordMatch};
+use rollcall_meta_core::auth::{
+    AccessKey, LoginLink, PasswordClaim, PasswordHash, PasswordMatch, Proof,
+};
 use rollcall_protocol::nacos::credentials::is_nacos_token;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
@@ -116,35 +118,42 @@ impl NodeGuard {
     }
 
     /// The key that a token or a password would stand for, if that key does not exist. An address that
-    /// has tried many passwords gets none.
+    /// has tried many passwords must wait, as if the key existed.
     pub fn provisional_login(
         &self,
         guard: &Guard,
         address: IpAddr,
         credential: Credential<'_>,
         now_ms: u64,
-    ) -> Option<Principal> {
+    ) -> Result<Option<Principal>, Refusal> {
         let keys = guard.keys();
-        match credential {
-            Credential::Token(token) => guard.provisional_login(token, now_ms),
+        let claim = match credential {
+            Credential::Token(token) => return Ok(guard.provisional_login(token, now_ms)),
             Credential::Password(name, given) if keys.is_provisional(name) => {
-                let claim = keys
-                    .provisional_claim(name, given)
-                    .filter(|it| self.delay(address, it).is_zero())?;
-                let id = self.passwords.provisional_id(&claim, keys);
-                if !matches!(id, ProvisionalId::OfPassword(_)) {
-                    // The result shows that no other client uses this password, even if it is never hashed.
-                    self.judge(address, &Attempt::of_password(&claim, false));
-                }
-                match id {
-                    ProvisionalId::OfPassword(id) | ProvisionalId::Temporary(id) => {
-                        Some(Principal::key(name, id))
-                    }
-                    ProvisionalId::NeverHashed => None,
-                }
+                keys.provisional_claim(name, given)
             }
             _ => None,
+        };
+        let Some(claim) = claim else {
+            return Ok(None);
+        };
+        let (wait, attempt) = (self.delay(address, &claim), || Attempt::of_password(&claim, false));
+        if !wait.is_zero()
+            && !lock(&self.throttle).has_seen(Clock::monotonic(), address, &attempt())
+        {
+            return Err(Refusal::throttled(wait));
         }
+        let id = self.passwords.provisional_id(&claim, keys);
+        if !matches!(id, ProvisionalId::OfPassword(_)) {
+            // The result shows that no other client uses this password, even if it is never hashed.
+            self.judge(address, &attempt());
+        }
+        Ok(match id {
+            ProvisionalId::OfPassword(id) | ProvisionalId::Temporary(id) => {
+                Some(Principal::provisional(&claim.name, id))
+            }
+            ProvisionalId::NeverHashed => None,
+        })
     }
 
     /// The hash of a provisional login that this node has seen, with a rate limit.
@@ -196,7 +205,10 @@ impl NodeGuard {
             Credential::Password(name, given) => {
                 let claim = guard.keys().password_claim(name, given, now_ms)?;
                 let checked = self.check_password(&claim, address).map_err(Refusal::from);
-                Some(checked.map(|secret| secret.map(|_| Principal::key(name, claim.generation))))
+                let holder = |born_ms| {
+                    Principal::key(name, claim.generation).with_proof(Proof::Secret(born_ms))
+                };
+                Some(checked.map(|secret| secret.map(holder)))
             }
             _ => None,
         }

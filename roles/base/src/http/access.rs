@@ -15,7 +15,7 @@ use std::time::Duration;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, FORWARDED, HOST, HeaderName, HeaderValue};
 use rollcall_cluster::link::Secret;
-use rollcall_core::gateway::{Attempt, GuessTarget, Verdict};
+use rollcall_core::gateway::{Attempt, GuessTarget, SecretKind, Verdict};
 use rollcall_io::http::RequestHead;
 use rollcall_io::tls::PeerCertificate;
 use rollcall_meta_core::MetaState;
@@ -168,7 +168,8 @@ impl AccessPolicy {
         if self.token.is_none() && !needs_key {
             return Ok(false);
         }
-        self.judge(GuessTarget::AdminToken, given, peer, self.is_token(given))
+        let right = self.is_token(given).then_some(SecretKind::Chosen);
+        self.judge(GuessTarget::of_bearer(given), given, peer, right)
     }
 
     /// Whether this is the admin token. The caller must not reveal the result without
@@ -177,20 +178,20 @@ impl AccessPolicy {
         self.token.as_ref().is_some_and(|it| it.matches(given))
     }
 
-    /// Counts an attempt in the throttle of wrong secrets, and returns `is_right`. The error is how
-    /// long the address must wait.
+    /// Counts an attempt in the throttle of wrong secrets, and returns whether it is `right`. The error is
+    /// how long the address must wait.
     pub fn judge(
         &self,
         target: GuessTarget,
         given: &str,
         peer: SocketAddr,
-        is_right: bool,
+        right: Option<SecretKind>,
     ) -> Result<bool, Duration> {
         let (name, secret) = given.split_once(':').unwrap_or((given, ""));
-        let attempt = Attempt::new(target, &[name, secret], is_right);
+        let attempt = Attempt::new(target, &[name, secret], right);
         match self.node_guard.judge(peer.ip(), &attempt) {
             Verdict::Wait(wait) => Err(wait),
-            Verdict::Right | Verdict::Wrong(_) => Ok(is_right),
+            Verdict::Right | Verdict::Wrong(_) => Ok(right.is_some()),
         }
     }
 

@@ -6,7 +6,7 @@ use rollcall_admin::operations::audit::audit_change;
 use rollcall_admin::operations::{overrides, settings};
 use rollcall_base::messages::StoreRequest;
 use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter};
-use rollcall_meta_core::auth::AccessKey;
+use rollcall_meta_core::auth::{AccessKey, Proof};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Control;
@@ -22,10 +22,13 @@ pub(super) struct StoredWrites {
 impl Control {
     /// Commits a change. An operator's is audited if it can affect what other keys have stored.
     pub(super) async fn store(&self, request: StoreRequest) -> Result<(), Refusal> {
+        // What is stored belongs to the key, and outlasts a change of its secret.
+        let mut caller = request.caller.clone();
+        caller.set_proofs([Proof::Lasting; 2]);
         let write = StoredWrite {
             author: Author {
-                principal: request.caller.principal.clone(),
-                login: request.caller.login.clone(),
+                principal: caller.principal,
+                login: caller.login,
                 is_operator: request.caller.is_operator,
                 local_to: request.is_local.then(|| self.node_id()),
             },

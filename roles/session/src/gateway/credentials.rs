@@ -79,7 +79,7 @@ impl Gateway {
     ) -> Option<Preparation> {
         let (name, given) = presented.password.as_ref()?;
         let (guard, identity) = (self.guard.borrow(), connection.identity.borrow());
-        if guard.is_authenticated_as(identity.principal(), Credential::Password(name, given)) {
+        if guard.needs_no_check(identity.principal(), Credential::Password(name, given)) {
             return None;
         }
         let claim = claim_of(guard.keys(), name, given);
@@ -131,7 +131,8 @@ impl Gateway {
         let is_operator = has_token.map_err(Refusal::throttled)? || is_trusted;
         let principal = certificate.map(|it| Principal::certificate(&it.name));
         let login = login_credentials(&presented).chain(of_bearer).find_map(|credential| {
-            self.node_guard().provisional_login(&guard, peer.ip(), credential, Clock::now().wall_ms)
+            let now_ms = Clock::now().wall_ms;
+            self.node_guard().provisional_login(&guard, peer.ip(), credential, now_ms).ok()?
         });
         Ok(Caller { login: login.map(Arc::new), ..caller(principal, is_operator) })
     }
@@ -154,7 +155,7 @@ impl Gateway {
     }
 
     /// Authenticates a gRPC call. A connection keeps its principal until it presents a valid
-    /// credential of another key.
+    /// credential of another key, or another secret of its key.
     pub(crate) fn authenticate_call(
         &self,
         connection: &GrpcClient,
@@ -162,27 +163,30 @@ impl Gateway {
     ) -> Caller {
         let (guard, peer) = (self.guard.borrow(), connection.peer);
         let mut identity = connection.identity.borrow_mut();
-        let owner = identity.owner();
+        let mut is_new_principal = false;
         for credential in login_credentials(presented).filter(|_| !guard.is_open()) {
-            if !guard.is_authenticated_as(identity.principal(), credential) {
-                let node_guard = self.node_guard();
-                let checked = node_guard.authenticate_connection(
-                    &guard,
-                    &mut identity,
-                    peer.ip(),
-                    credential,
-                );
-                // The call may still be allowed without the credential.
-                if let Err(throttled) = checked {
-                    node_guard.refuse(Protocol::NacosGrpc, peer, &throttled);
-                }
+            let is_checked = guard.needs_no_check(identity.principal(), credential)
+                || connection.login.borrow().is_last_token(credential)
+                    && guard.is_authenticated_as(identity.principal(), credential);
+            if is_checked {
+                break;
             }
+            let (node_guard, before) = (self.node_guard(), identity.principal().cloned());
+            let checked =
+                node_guard.authenticate_connection(&guard, &mut identity, peer.ip(), credential);
+            // The call may still be allowed without the credential.
+            if let Err(throttled) = checked {
+                node_guard.refuse(Protocol::NacosGrpc, peer, &throttled);
+            }
+            is_new_principal |= identity.principal() != before.as_ref();
             if guard.is_authenticated_as(identity.principal(), credential) {
                 break;
             }
         }
-        let principal = identity.principal();
-        let login = self.track_login(connection, presented, principal, identity.owner() != owner);
+        // A call that has waited can outlast the credential of its connection.
+        let principal = identity.principal().filter(|it| !guard.has_ended(it));
+        let login = self.track_login(connection, presented, principal, is_new_principal);
+        let login = login.filter(|it| !guard.has_ended(it));
         let is_trusted = || match connection.is_forwarded.get() {
             true => self.access.is_open,
             false => self.access.is_trusted(&HeaderMap::new(), peer),

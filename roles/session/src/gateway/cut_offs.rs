@@ -35,7 +35,7 @@ impl Gateway {
             client.check(grant, after, login.as_ref());
         }
         self.listener_table().check_access(ListenerId::Stream(id), after, login.as_ref(), client);
-        client.principals.extend(holders);
+        client.principals.extend(holders.into_iter().chain(login.as_deref().cloned()));
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_base::messages::ToControl;
-use rollcall_core::gateway::{Credential, Guard, Principal};
+use rollcall_core::gateway::{Credential, Guard, KeyChange, Principal};
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_meta_core::auth::{AccessKeys, LoginLink};
@@ -42,7 +42,8 @@ impl Gateway {
         let (keys, now_ms) = (guard.keys(), Clock::now().wall_ms);
         let credential = Credential::Password(name, password);
         if keys.is_provisional(name) {
-            let login = self.node_guard().provisional_login(&guard, peer.ip(), credential, now_ms);
+            let login =
+                self.node_guard().provisional_login(&guard, peer.ip(), credential, now_ms)?;
             let token =
                 login.and_then(|it| keys.issue_provisional_token(name, it.generation?, now_ms));
             let token = token.unwrap_or_else(|| OPEN_TOKEN.to_owned());
@@ -106,8 +107,9 @@ impl Gateway {
             login.provisional = None;
             principal.cloned().map(Arc::new)
         } else {
-            let found = login_credentials(presented)
-                .find_map(|it| self.node_guard().provisional_login(&guard, address, it, now_ms));
+            let found = login_credentials(presented).find_map(|it| {
+                self.node_guard().provisional_login(&guard, address, it, now_ms).ok()?
+            });
             let found = found.filter(|it| login.provisional.as_deref() != Some(it));
             found.map(|it| Arc::clone(login.provisional.insert(Arc::new(it))))
         };
@@ -122,8 +124,9 @@ impl Gateway {
         login.provisional.clone()
     }
 
-    /// Checks the last token of each connection without a key against changed keys.
-    pub(super) fn review_logins(&self, guard: &Guard) {
+    /// Checks the last token of each connection against changed keys, and finds those whose credential has ended.
+    pub(super) fn review_logins(&self, change: &KeyChange) {
+        let guard = &change.after;
         let connections: Vec<_> = self.table().host.grpc_clients().cloned().collect();
         for connection in connections {
             let mut login = connection.login.borrow_mut();
@@ -135,6 +138,9 @@ impl Gateway {
             }
             let is_stale = login.is_stale(guard, identity.principal());
             self.update(|table| table.set_token_stale(connection.id(), is_stale));
+            if change.cuts_off(identity.principals().chain(login.provisional.as_deref())) {
+                self.update_untimed(|table| table.on_cut_off(connection.id()));
+            }
         }
     }
 
@@ -145,16 +151,28 @@ impl Gateway {
 }
 
 impl ConnectionLogin {
-    /// The key that the last token stands for, unless `principal` is an existing key.
+    /// Whether the previous call has presented this credential.
+    pub(super) fn is_last_token(&self, credential: Credential<'_>) -> bool {
+        let last = self.token.as_ref();
+        matches!(credential, Credential::Token(token) if last.is_some_and(|(it, _)| **it == *token))
+    }
+
+    /// The holder that the last token stands for, if `principal` has no key, or an earlier secret of that one.
     pub(super) fn gained_key(
         &self,
         guard: &Guard,
         principal: Option<&Principal>,
     ) -> Option<Principal> {
         let key = principal.filter(|it| !it.is_certificate());
-        let (token, at_ms) = self.token.as_ref().filter(|_| guard.key_name(key).is_none())?;
+        let is_newest = key.is_some_and(|it| guard.has_newest_secret(it));
+        let (token, at_ms) = self.token.as_ref().filter(|_| !is_newest)?;
         // A token cannot be guessed, so this needs no throttle.
-        guard.verify(Credential::Token(token), *at_ms)?.principal
+        let holder = guard.verify(Credential::Token(token), *at_ms)?.principal?;
+        let is_gain = match guard.key_name(key) {
+            Some(name) => *name == *holder.name && guard.has_newest_secret(&holder),
+            None => !guard.has_ended(&holder),
+        };
+        is_gain.then_some(holder)
     }
 
     /// Whether the client may get further with its next token.

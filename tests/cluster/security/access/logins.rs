@@ -158,27 +158,28 @@ fn one_login_links_the_early_clients_of_an_imported_user() {
 }
 
 #[test]
-fn a_password_keeps_its_providers_when_its_key_is_created_again_and_restored() {
+fn a_user_that_is_created_again_has_none_of_the_earlier_logins() {
     let (node, shop) = (Rollcall::with(Options::cores(1).with_nacos()), user("shop", PASSWORD));
-    let (reader, instance) =
-        (Key::add(&node, "reader", ALL), json!({"ip": "127.0.0.1", "port": 1}));
-    import(&node, "shop", "nothing");
+    Key::add(&node, "anonymous", &["--subscribe=other"]);
+    let (instance, provisional) =
+        (json!({"ip": "127.0.0.1", "port": 1}), early_token(&node, &shop));
     add(&node, &shop);
-    let backup = Cli::line("backup").at(node.addresses.meta).ok();
+    let mut earlier = grpc_client(&node, &shop);
+    assert_eq!(earlier.subscribe("other")["resultCode"], 200);
+    let status = |token: &str| {
+        http::get(node.nacos(), &format!("/v1/services/shop?accessToken={token}")).status
+    };
+    let tokens = [provisional, earlier.token.clone().expect("a token")];
+    assert_eq!(tokens.each_ref().map(|it| status(it)), [200; 2]);
     run_access_ok(&node, &["remove-key", "shop"]);
-    add(&node, &shop);
-    let [mut denied, mut provider, mut late] = [(); 3].map(|()| grpc_client(&node, &shop));
-    run_access_ok(&node, &["remove-key", "shop"]);
-    assert_eq!(denied.register("shop", &instance)["errorCode"], 403);
+    let later = early_token(&node, &shop);
 
     add(&node, &shop);
-    assert_eq!(denied.next_push(), None, "it is made to register again");
-    assert_eq!(provider.register("shop", &instance)["resultCode"], 200);
-    restore(&node, &backup);
 
-    assert_eq!(late.subscribe("shop")["resultCode"], 200);
-    assert_eq!(provider.subscribe("shop")["resultCode"], 200);
-    assert_eq!(listed(&node, &reader, "shop").len(), 1);
+    assert_eq!(status(&shop.log_in(&node).expect("a token")), 200);
+    assert_eq!(status(&later), 200);
+    assert_eq!(tokens.each_ref().map(|it| status(it)), [403; 2]);
+    assert_eq!(earlier.register("shop", &instance)["errorCode"], 403);
 }
 
 #[test]

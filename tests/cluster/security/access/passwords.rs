@@ -116,7 +116,7 @@ fn only_the_backup_of_an_administrator_has_hashes_and_it_restores_them_anywhere(
 }
 
 #[test]
-fn a_rotation_keeps_registrations_and_stale_tokens_are_no_guesses() {
+fn a_rotation_keeps_registrations_during_its_overlap_and_stale_tokens_are_no_guesses() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
     let old = Key::add(&node, "shop", ALL);
     let mut provider = node.client();
@@ -130,12 +130,13 @@ fn a_rotation_keeps_registrations_and_stale_tokens_are_no_guesses() {
     let logins = keys.iter().cycle().take(10).filter_map(|key| key.log_in(&node));
     let tokens: Vec<_> = logins.filter(|token| accepts(&node, token)).collect();
     assert_eq!(tokens.len(), 10);
+    assert_eq!(listed(&node, &keys[1], "shop"), ["10.0.0.1:80"]);
     let output = rotate(&["0"]);
 
     assert!(!tokens.iter().any(|token| accepts(&node, token)));
     assert_eq!(keys.map(|key| key.log_in(&node)), [None, None]);
     let new = user("shop", output.split_whitespace().last().expect("a secret"));
-    assert_eq!(listed(&node, &new, "shop"), ["10.0.0.1:80"]);
+    eventually("the provider has ended with its secret", || listed(&node, &new, "shop").is_empty());
 }
 
 #[test]

@@ -1,9 +1,11 @@
 //! Every wrong secret slows down the next guess, and every refusal is counted and logged.
 
-use rollcall_tests::access::Key;
+use rollcall_tests::access::{Key, run_access_ok};
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::{Options, Registration, Rollcall, eventually, http};
 
+use super::logins::{EVERYTHING, add, early_token};
+use super::passwords::{PASSWORD, user};
 use super::{ALL, send};
 
 const GUESSES: usize = 40;
@@ -116,4 +118,62 @@ fn a_guesser_locks_out_neither_an_established_client_nor_other_keys_at_its_addre
     assert!((0..GUESSES).any(|number| status(&wrong("established", number)) == 429));
 
     assert_eq!([status(&established), status(&other)], [200, 200]);
+}
+
+fn login_status(node: &Rollcall, key: &Key) -> u16 {
+    let form = format!("username={}&password={}", key.name, key.secret);
+    http::post_form(node.nacos(), "/nacos/v1/auth/login", &form).status
+}
+
+#[test]
+fn a_block_does_not_show_whether_a_user_exists() {
+    let node = Rollcall::with(Options::cores(1).with_nacos());
+    let paths: [fn(&Rollcall, &Key) -> u16; 3] = [
+        login_status,
+        |node, key| send(node, key, "GET", "/v1/services/shop").status,
+        |node, key| {
+            http::request_with(node.addresses.meta, "GET", "/api/access", &key.bearer()).status
+        },
+    ];
+    for (number, status) in paths.into_iter().enumerate() {
+        let names = ["user", "key", "nobody", "no-one"].map(|it| format!("{it}{number}"));
+        add(&node, &user(&names[0], PASSWORD));
+        Key::add(&node, &names[1], ALL);
+
+        // A block of one name leaves the next one its free attempts.
+        let free_attempts = names.map(|name| {
+            let statuses = Vec::from_iter((0..6).map(|guess| status(&node, &wrong(&name, guess))));
+            assert!((6..GUESSES).any(|guess| status(&node, &wrong(&name, guess)) == 429), "{name}");
+            statuses
+        });
+
+        assert!(!free_attempts[0].contains(&429), "path {number}: {free_attempts:?}");
+        assert!(free_attempts.iter().all(|it| *it == free_attempts[0]), "{free_attempts:?}");
+    }
+}
+
+#[test]
+fn a_blocked_login_before_its_key_is_told_to_wait_and_gets_no_useless_token() {
+    let node = Rollcall::with(Options::cores(1).with_nacos());
+    Key::add(&node, "anonymous", EVERYTHING);
+    let users = [user("known", PASSWORD), user("late", PASSWORD)];
+    early_token(&node, &users[0]);
+    let block = |name| (0..GUESSES).any(|guess| login_status(&node, &wrong(name, guess)) == 429);
+
+    assert!(block("known"));
+    let of_known = users[0].log_in(&node).expect("its password is no further guess");
+    assert!(block("late"));
+    let mut of_late = None;
+    eventually("the block ends", || {
+        of_late = users[1].log_in(&node);
+        of_late.is_some()
+    });
+
+    users.iter().for_each(|it| add(&node, it));
+    run_access_ok(&node, &["remove-key", "anonymous"]);
+    for token in of_late.into_iter().chain([of_known]) {
+        eventually("the token stands for its key", || {
+            http::get(node.nacos(), &format!("{LIST}&accessToken={token}")).status == 200
+        });
+    }
 }

@@ -101,8 +101,9 @@ impl LeaseTable {
             if is_home && !self.homes.is_stopping(call.from.node) {
                 lease.doubt();
             }
+            let has_new_proof = offer.stamp > lease.stamp && lease.adopt_proof(&offer.holder);
             lease.order_by_age(now, &mut offer);
-            lease.merge(now, offer, sender) || is_unproven
+            lease.merge(now, offer, sender) || is_unproven || has_new_proof && !lease.is_copy()
         });
         if must_publish == Some(true) {
             self.publish(&key, Cause::Registered, out);

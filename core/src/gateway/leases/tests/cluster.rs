@@ -59,7 +59,7 @@ impl TestCluster {
             failures: VecDeque::new(),
             unanswered: None,
             reply: None,
-            protocol: older_peers::leases::TEXT_AGE_PROTOCOL,
+            protocol: older_peers::leases::PROOF_PROTOCOL,
             last_ticket: 0,
         };
         (1..=nodes).for_each(|node| cluster.start(NodeId(node)));

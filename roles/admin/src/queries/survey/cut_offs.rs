@@ -97,8 +97,8 @@ impl CutOffs {
         }
     }
 
-    fn add(&mut self, mut client: ClientAccess, change: &KeyChange, now_ms: u64) {
-        client.check_secret(change, now_ms);
+    fn add(&mut self, mut client: ClientAccess, change: &KeyChange) {
+        client.check_secret(change);
         let Some(loss) = client.loss else {
             return;
         };
@@ -176,7 +176,7 @@ pub(super) async fn local_cut_offs(
     node: &dyn AdminNode,
     edits: &KeyEdits,
 ) -> Result<CutOffs, QueryError> {
-    let (until, now_ms) = (node.monotonic() + limits::CUT_OFFS_TIMEOUT, node.wall_ms());
+    let until = node.monotonic() + limits::CUT_OFFS_TIMEOUT;
     let plan = Arc::new(KeyPlan::new(edits.clone()));
     let mut found = CutOffs::default();
     // Bounded by the Bolt connections of this node.
@@ -187,7 +187,7 @@ pub(super) async fn local_cut_offs(
             if client.bolt.is_some() {
                 bolt.insert(canonical(client.address), client);
             } else if let Some(change) = plan.prepared() {
-                found.add(client, change, now_ms);
+                found.add(client, change);
             }
             Ok(())
         })
@@ -195,7 +195,7 @@ pub(super) async fn local_cut_offs(
     }
     if let Some(change) = plan.prepared().filter(|_| !bolt.is_empty()) {
         check_bolt(node, until, change, &mut bolt).await?;
-        bolt.into_values().for_each(|client| found.add(client, change, now_ms));
+        bolt.into_values().for_each(|client| found.add(client, change));
     }
     Ok(found)
 }

@@ -77,7 +77,7 @@ pub(crate) struct ConfigPoll {
 
 impl ConfigPoll {
     /// Returns the entries that have changed, as soon as there is one, or none after `timeout`.
-    /// Fails if the node asks its clients to move.
+    /// Fails if the node asks its clients to move, or the client has lost its permission.
     pub(crate) async fn changes(mut self, timeout: Duration) -> Result<Vec<ConfigName>, Refusal> {
         if rt::timeout(timeout, &mut self.woken).await.is_some()
             && let Some(client) = self.unverified
@@ -91,6 +91,9 @@ impl ConfigPoll {
         let changed: Vec<_> = due.map(|it| it.key.name()).collect();
         if changed.is_empty() {
             self.gateway.refuse_if_moving()?;
+            if self.gateway.configs().is_used() {
+                driver.table.borrow().check_listens(id, &self.gateway.guard.borrow())?;
+            }
         }
         driver.polled_count.update(|count| count + changed.len() as u64);
         Ok(changed)

@@ -1,5 +1,5 @@
 //! Access keys and connection limits. In a world with keys, the applications have a key that stays.
-//! Some *guests* have one that an operator removes and restores at any time, also during faults.
+//! Some *guests* have one that an operator removes or rotates, and restores, at any time, also during faults.
 //!
 //! The guests are a Bolt client that sends bursts, a gRPC client, and more leases from one address than
 //! its limit allows. All register again and again. They must leave the list with their key and return
@@ -14,7 +14,7 @@ use rollcall_core::gateway::{Caller, Principal, Protocol};
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::virtual_connections::{CallResult, GatewayTable};
 use rollcall_meta_core::MetaCommand;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, Permission};
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, Permission, Proof};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::boxes::Boxes;
 use rollcall_protocol::model::names::{ConnectId, DataInfoId};
@@ -44,6 +44,8 @@ const BURST: usize = 150;
 #[derive(Default)]
 pub(super) struct Guests {
     has_key: bool,
+    /// The next end of their access replaces their secret, and keeps the key.
+    is_rotation_next: bool,
     key_changed_at: Instant,
     key_changes_at: Instant,
     register_at: Instant,
@@ -62,7 +64,12 @@ pub(in crate::world) enum GuestCall {
 
 /// The holder of the key with this name.
 pub(super) fn principal(name: &str) -> Principal {
-    Principal::key(name, 1)
+    Principal::key(name, 1).with_proof(Proof::Secret(1))
+}
+
+fn key_for(services: &str) -> AccessKey {
+    AccessKey::new(vec![services.into()], vec![services.into()], AdminRole::Nothing, 1)
+        .with_config(vec!["*".into()], Vec::new())
 }
 
 pub(super) fn is_guest(client: &LeaseClient) -> bool {
@@ -113,9 +120,15 @@ impl SimWorld {
         let Some(services) = services else {
             return self.commit_setting(MetaCommand::Remove { data_info_id, version });
         };
-        let key =
-            AccessKey::new(vec![services.into()], vec![services.into()], AdminRole::Nothing, 1)
-                .with_config(vec!["*".into()], Vec::new());
+        let value = key_for(services).value();
+        self.commit_setting(MetaCommand::Put { data_info_id, version, value });
+    }
+
+    fn rotate_guest_key(&mut self) {
+        self.log(|| format!("the key {GUEST_KEY} gets another secret"));
+        let mut key = key_for("guests");
+        key.rotate(None, 2, 2).expect("it has no previous secret");
+        let (data_info_id, version) = (AccessKey::id(GUEST_KEY), self.next_number().cast_signed());
         self.commit_setting(MetaCommand::Put { data_info_id, version, value: key.value() });
     }
 
@@ -130,7 +143,11 @@ impl SimWorld {
     }
 
     fn set_guest_key(&mut self, has_key: bool) {
-        self.set_key(GUEST_KEY, has_key.then_some("guests"));
+        self.fleet.guests.is_rotation_next ^= has_key;
+        match has_key {
+            false if self.fleet.guests.is_rotation_next => self.rotate_guest_key(),
+            _ => self.set_key(GUEST_KEY, has_key.then_some("guests")),
+        }
         let lasts = self.fleet.delay(if has_key { 30_000 } else { 12_000 });
         let guests = &mut self.fleet.guests;
         guests.has_key = has_key;
