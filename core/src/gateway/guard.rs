@@ -216,8 +216,9 @@ impl Guard {
         let principal = keys.find(name).zip(born_ms).map(|(key, born_ms)| {
             Principal::key(name, key.generation()).with_proof(Proof::Secret(born_ms))
         });
-        let attempt =
+        let mut attempt =
             Attempt::new(GuessTarget::of_name(name), &parts, principal.is_some().then_some(kind));
+        attempt.is_key_missing = keys.find(name).is_none();
         Some(Verification { attempt, principal })
     }
 

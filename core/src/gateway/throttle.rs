@@ -63,6 +63,8 @@ pub struct Attempt {
     target: GuessTarget,
     /// The kind of a right credential, or a hash of a wrong one.
     result: Result<SecretKind, [u8; 16]>,
+    /// No key had the name, so the credential may be that of a key which a restore brings back.
+    pub(super) is_key_missing: bool,
 }
 
 impl Attempt {
@@ -73,7 +75,7 @@ impl Attempt {
             let digest = parts.iter().fold(Sha256::new(), add).finalize();
             std::array::from_fn(|at| digest[at])
         });
-        Self { target, result }
+        Self { target, result, is_key_missing: false }
     }
 
     /// Describes the check of a chosen password.
@@ -149,6 +151,8 @@ struct Failures {
     /// The hashes of the latest wrong credentials.
     hashes: Vec<[u8; 16]>,
     count: u32,
+    /// Some were made while the key existed. Only then is its generated secret delayed.
+    has_met_key: bool,
     last_at: Instant,
 }
 
@@ -176,13 +180,19 @@ impl Throttle {
         let key = self.key_of(now, AddressKey::exact(address), attempt.target);
         let wait = self.delay(now, address, attempt);
         match attempt.result {
-            Ok(_) if wait.is_zero() || self.established.admits(address, attempt) => {
+            Ok(kind)
+                if wait.is_zero()
+                    || self.established.admits(address, attempt)
+                    || kind == SecretKind::Generated
+                        && self.failures.get(&key).is_some_and(|it| !it.has_met_key) =>
+            {
                 self.established.insert(address, attempt);
                 Verdict::Right
             }
             Err(hash) if self.is_repeated(now, key, hash) => Verdict::Wrong(Duration::ZERO),
             Err(hash) if wait.is_zero() => {
                 let delay = self.record_failure(now, key, hash);
+                self.failures.entry(key).and_modify(|it| it.has_met_key |= !attempt.is_key_missing);
                 let network =
                     attempt.network(address).map(|it| self.key_of(now, it, attempt.target));
                 let network =

@@ -117,7 +117,8 @@ fn every_credential_yields_the_generation_of_its_key_and_an_expired_one_is_no_gu
     let (token, signed) = (Credential::Token(&token), Credential::Signature(&signed));
 
     for right in [Credential::Password("one", &secret), token, signed] {
-        assert_eq!(verify(right, NOW_MS), Some(caller("one", 7).principal));
+        let holder = Principal::key("one", 7).with_proof(Proof::Secret(7));
+        assert_eq!(verify(right, NOW_MS), Some(Some(holder)));
     }
     for wrong in [
         Credential::Password("one", "guess"),

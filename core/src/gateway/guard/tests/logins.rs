@@ -111,9 +111,9 @@ fn an_early_login_holds_only_the_key_with_its_password() {
         (created("p"), [true, true]),
         (created("q"), [false, false]),
         (rotated(&created("q"), "p"), [true, true]),
-        (rotated(&created("p"), "q"), [true, false]),
-        (rotated(&created("p"), "p"), [true, false]),
-        (rotated(&rotated(&created("p"), "q"), "p"), [true, false]),
+        (rotated(&created("p"), "q"), [false, false]),
+        (rotated(&created("p"), "p"), [false, false]),
+        (rotated(&rotated(&created("p"), "q"), "p"), [false, false]),
         (foreign("t", NOW_MS), [false, false]),
     ] {
         assert_eq!(outcome(&open, &token, key.clone()), expected, "{key:?}");
