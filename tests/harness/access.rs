@@ -13,7 +13,7 @@ pub struct Key {
 }
 
 impl Key {
-    /// Creates a key with these flags of `add-key`, on a node that trusts its own host.
+    /// Creates a key with these flags of `add-key`, as a command on the host of the node.
     pub fn add(node: &Rollcall, name: &str, permissions: &[&str]) -> Self {
         Self { name: name.to_owned(), secret: add_key(node, name, permissions) }
     }

@@ -1,11 +1,11 @@
 //! A minimal blocking HTTP client with one request per connection, which is enough to test the HTTP
-//! APIs.
+//! APIs. Admin requests without credentials get the node's [local token](crate::local_token).
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::WAIT_TIMEOUT;
+use crate::{WAIT_TIMEOUT, local_token};
 
 const HEAD_END: &[u8] = b"\r\n\r\n";
 
@@ -47,6 +47,7 @@ pub fn get_from_running_core(server: SocketAddr, path: &str) -> Reply {
 pub fn try_get(server: SocketAddr, path: &str, timeout: Duration) -> Option<Reply> {
     let request = format!("GET {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n");
     let mut stream = TcpStream::connect_timeout(&server, timeout).ok()?;
+    let request = local_token::add(server, &request).unwrap_or(request);
     stream.write_all(request.as_bytes()).ok()?;
     read_reply(stream, timeout)
 }
@@ -128,7 +129,16 @@ pub fn exchange(server: SocketAddr, request: &str) -> Reply {
 
 /// Sends a raw request and reads the response. Returns `None` if the server closes without one.
 pub fn try_exchange(server: SocketAddr, request: &str) -> Option<Reply> {
-    read_reply(begin(server, request.as_bytes()), WAIT_TIMEOUT)
+    let with_token = local_token::add(server, request);
+    read_reply(begin(server, with_token.as_deref().unwrap_or(request).as_bytes()), WAIT_TIMEOUT)
+}
+
+/// Sends a request without a body, and without the local token.
+pub fn anonymous(server: SocketAddr, method: &str, path: &str) -> Reply {
+    let request =
+        format!("{method} {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n");
+    let reply = read_reply(begin(server, request.as_bytes()), WAIT_TIMEOUT);
+    reply.unwrap_or_else(|| panic!("no answer to {request:?}"))
 }
 
 /// Reads a response until the server closes the connection.

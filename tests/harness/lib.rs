@@ -31,6 +31,7 @@ pub mod hessian;
 pub mod http;
 pub mod journal;
 pub mod ledger;
+pub mod local_token;
 pub mod manual;
 pub mod messages;
 pub mod network;

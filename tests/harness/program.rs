@@ -19,7 +19,7 @@ pub use crate::binaries::{binary, example};
 use crate::network::Host;
 use crate::raw::RawClient;
 use crate::waiting::{Reported, timeout_report};
-use crate::{WAIT_TIMEOUT, cpu, epoll_tier, eventually, http};
+use crate::{WAIT_TIMEOUT, cpu, epoll_tier, eventually, http, local_token};
 
 /// The listen addresses of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,6 +140,15 @@ impl Options {
         setting.map(|(_, value)| value.as_str())
     }
 
+    /// Whether the test decides on admin credentials, so that nothing may use the local token unasked.
+    fn configures_admin_access(&self) -> bool {
+        ["token", "token_file", "trust_loopback"].iter().any(|key| {
+            let variable = format!("ROLLCALL__ADMIN__{}", key.to_uppercase());
+            self.get(&format!("admin.{key}")).is_some()
+                || self.variables.iter().any(|(name, _)| *name == variable)
+        })
+    }
+
     /// The name of the node.
     pub fn name(&self) -> &str {
         self.get("node.name").unwrap_or("standalone")
@@ -167,6 +176,8 @@ impl Options {
     /// afterwards is refused io_uring.
     pub fn command(&self, addresses: &Addresses, data_dir: &Path) -> Command {
         epoll_tier::prepare_thread();
+        let admin = [addresses.session, addresses.meta, addresses.data];
+        local_token::register(admin, (!self.configures_admin_access()).then_some(data_dir));
         let program = self.binary.as_deref().unwrap_or(binary());
         let mut command = match &self.host {
             Some(host) => host.command(program),
@@ -552,7 +563,12 @@ fn launch(
 ) -> Child {
     let (mut process, ready) = spawn(options, addresses, data_dir, log, until);
     match ready.recv_timeout(WAIT_TIMEOUT) {
-        Ok(()) => process,
+        Ok(()) => {
+            if options.configures_admin_access() {
+                local_token::hide(data_dir);
+            }
+            process
+        }
         Err(end) => {
             let why = match end {
                 RecvTimeoutError::Timeout => timeout_report(&format!("the node logs {until:?}")),

@@ -8,12 +8,14 @@ mod response;
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use rollcall_io::tls::TlsClientFiles;
 use serde::de::DeserializeOwned;
 
+use crate::auth::local_token;
 use crate::config::{Config, MaskedString};
 
 pub use error::Error;
@@ -39,6 +41,8 @@ const SCAN_PATHS: [&str; 6] = [
 pub const HTTPS: &str = "https://";
 /// The path that every admin port serves without credentials.
 const LIVENESS_PATH: &str = "/livez";
+/// The prefix of the API for clients, in which a command acts as a client and not as an operator.
+const CLIENT_API_PREFIX: &str = "/v1/";
 /// A request that changes nothing and reveals no credentials.
 const PROBE: Request<'static> =
     Request { method: "GET", path: LIVENESS_PATH, body: "", content_type: "", token: None };
@@ -58,6 +62,8 @@ pub struct AdminClient {
     pub trust: Option<TlsClientFiles>,
     /// Replaces the usual timeouts for connecting and for a response.
     pub timeout: Option<Duration>,
+    /// Where the search for the node's local token starts. `None` if it is never sent.
+    data_dir: Option<PathBuf>,
     /// Whether a request may move to the session port that the node names.
     follows_hints: bool,
     /// The node's session HTTP port, once a port hint has sent a request there.
@@ -67,10 +73,12 @@ pub struct AdminClient {
 }
 
 impl AdminClient {
-    /// The client of a command, with the credentials and TLS settings from `config`.
+    /// The client of a command, with the credentials and TLS settings from `config`. Without a
+    /// token, it uses the local token of a node on this host.
     pub fn for_command(address: String, config: &Config) -> Self {
         Self {
             token: config.admin.token.clone(),
+            data_dir: Some(config.node.data_dir.clone()),
             follows_hints: true,
             ..Self::anonymous(address, config.tls.trust_of_command())
         }
@@ -83,6 +91,7 @@ impl AdminClient {
             token: None,
             trust,
             timeout: None,
+            data_dir: None,
             follows_hints: false,
             session_port: OnceLock::new(),
             first_address: 0,
@@ -191,7 +200,35 @@ impl AdminClient {
     /// Sends a request to the node's host, at `port` or else at the port of its address.
     fn send_to(&self, port: Option<u16>, request: &Request<'_>) -> Result<AdminResponse, Error> {
         let (host, usual_port) = self.host_and_port()?;
-        let (stream, address) = self.connect(host, port.unwrap_or(usual_port))?;
+        let connect = || self.connect(host, port.unwrap_or(usual_port));
+        let is_admin =
+            request.path != LIVENESS_PATH && !request.path.starts_with(CLIENT_API_PREFIX);
+        let Some(data_dir) = self.data_dir.as_ref().filter(|_| is_admin && request.token.is_none())
+        else {
+            return self.send_on(connect()?, host, request);
+        };
+        // Each start of a node has another token, and each address of a name may be another node.
+        let connection = connect()?;
+        let token = local_token::find(data_dir, &connection.0);
+        let response =
+            self.send_on(connection, host, &Request { token: token.as_ref(), ..*request })?;
+        // A starting node binds its ports before it writes its token.
+        if token.is_none()
+            && matches!(response.status, 401 | 403)
+            && let Ok(connection) = connect()
+            && let Some(token) = local_token::find(data_dir, &connection.0)
+        {
+            return self.send_on(connection, host, &Request { token: Some(&token), ..*request });
+        }
+        Ok(response)
+    }
+
+    fn send_on(
+        &self,
+        (stream, address): (TcpStream, SocketAddr),
+        host: &str,
+        request: &Request<'_>,
+    ) -> Result<AdminResponse, Error> {
         // A change can be slow: a new meta node replicates the Raft log before it votes.
         let timeout = match request.method {
             "GET" if !SCAN_PATHS.iter().any(|it| request.path.starts_with(it)) => QUERY_TIMEOUT,

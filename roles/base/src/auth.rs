@@ -2,6 +2,7 @@
 
 mod delay_filter;
 pub mod keys;
+pub mod local_token;
 mod nacos_tokens;
 pub mod node_guard;
 pub mod passwords;

@@ -112,7 +112,10 @@ impl CorePlan {
                 probe_networks: config.nacos.probe_networks.0.clone(),
                 admin_port: ports.admin_port(),
                 is_admin_path: admin::is_nacos_admin_path,
-                access: AccessPolicy::from_config(config).with_root(persisted.root),
+                access: AccessPolicy {
+                    local_token: persisted.local_token,
+                    ..AccessPolicy::from_config(config).with_root(persisted.root)
+                },
             },
             setup: EngineSetup {
                 session_options,
@@ -127,7 +130,9 @@ impl CorePlan {
                 settings_lost: persisted.settings_lost,
                 zone: Name::from(config.node.zone.as_str()),
                 cancel_policy: CancelPolicy {
-                    loopback: config.admin.trust_loopback && !config.is_bolt_weaker_than_admin(),
+                    loopback: config.admin.trusts_loopback_without_keys()
+                        && !config.is_bolt_weaker_than_admin(),
+                    is_loopback_temporary: config.admin.trust_loopback.is_none(),
                     others: config.admin.cancel_address_from.clone().into(),
                 },
                 listeners: Arc::new(|_| vec![Box::new(ConnectionLog)]),

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::net::TcpListener;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
@@ -46,12 +47,14 @@ struct StartupChannels {
 pub(super) struct StartGate {
     cores: Vec<mpsc::SyncSender<()>>,
     refuser: Refuser,
+    awaits_settings: Arc<AtomicBool>,
     pub(super) recovered: Recovered,
 }
 
 impl StartGate {
     /// Stops refusing clients, and lets all cores serve.
     pub(super) fn open(self) {
+        self.awaits_settings.store(false, Ordering::Relaxed);
         let connections = self.refuser.stop();
         if connections > 0 {
             tracing::info!(target: "rollcall::node", connections, "refused Nacos connections during startup");
@@ -99,7 +102,8 @@ pub(super) fn start_cores(
     }
     let journals = &plan.setup.journals;
     journals.commit_generation().map_err(StartError::unavailable)?;
-    let cores_wait = StartGate { cores: gates, refuser, recovered };
+    let awaits_settings = Arc::clone(&plan.nacos.access.awaits_settings);
+    let cores_wait = StartGate { cores: gates, refuser, awaits_settings, recovered };
     Ok(Some((cores, cores_wait)))
 }
 

@@ -1,19 +1,34 @@
 //! Locks the data directory, and opens the settings and journals of the previous run.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
 use rollcall_base::auth::keys;
-use rollcall_base::config::{Config, JournalMode};
+use rollcall_base::auth::local_token::{self, LocalToken};
+use rollcall_base::config::{Config, JournalMode, MaskedString};
 use rollcall_base::data::recovery::Journals;
 use rollcall_cluster::link::Secret;
 use rollcall_core::data::journal::Durability;
 use rollcall_io::file::DataDirectory;
 use rollcall_meta_core::MetaState;
+use rollcall_raft::raft::RaftFile;
 use rollcall_raft::store::SettingsStore;
 
 use crate::error::StartError;
 use crate::{clock, login_setup, membership, release_check, time_scale};
+
+/// What a start writes only after it has created the settings file. The lock comes before, and
+/// `access.root` is put into an empty directory for a recovery.
+const LATER_FILES: [&str; 7] = [
+    "journal",
+    "journal.begun",
+    "history",
+    "node",
+    "raft.redb",
+    "standalone",
+    local_token::TOKEN_FILE,
+];
 
 /// The state that the node finds in its data directory.
 pub(crate) struct PersistedState {
@@ -23,6 +38,7 @@ pub(crate) struct PersistedState {
     pub(crate) settings_lost: bool,
     /// The secret from which the secrets of access keys are derived.
     pub(crate) root: Option<Secret>,
+    pub(crate) local_token: Option<MaskedString>,
 }
 
 /// Locks the data directory, and selects the cluster secret with which it was used.
@@ -32,6 +48,35 @@ pub(crate) fn lock_directory(config: &mut Config) -> Result<DataDirectory, Start
     keys::keep_undecoded_secret(config, directory.path(), is_member)
         .map_err(StartError::unavailable)?;
     Ok(directory)
+}
+
+/// Whether the settings file of an earlier run is missing. That is an error unless the node can get
+/// the settings from its cluster, because it would serve everybody without its access keys.
+pub(crate) fn check_settings_lost(config: &Config) -> Result<bool, StartError> {
+    let directory = &config.node.data_dir;
+    let has = |name: &str| directory.join(name).exists();
+    if SettingsStore::exists_in(directory) || !LATER_FILES.into_iter().any(has) {
+        return Ok(false);
+    }
+    let is_member = config.cluster.is_enabled() && has(membership::node_id::FILE);
+    if is_member && (RaftFile::exists_in(directory) || config.cluster.others().next().is_some()) {
+        return Ok(true);
+    }
+    Err(StartError::Unavailable(format!(
+        "{} is missing, which holds the access keys, config entries and operator settings; put the file back, or start with \
+         an empty data directory, with a copy of access.root if this one has it, and run `rollcall restore`",
+        directory.join("operators.redb").display()
+    )))
+}
+
+/// Writes the token for commands on this host. Other credentials work without it, so no failure
+/// prevents the start.
+pub(crate) fn create_local_token(directory: &Path, admin: &[SocketAddr]) -> Option<LocalToken> {
+    let warn = |error: &std::io::Error| {
+        let file = directory.join(local_token::TOKEN_FILE);
+        tracing::warn!(target: "rollcall::node", file = %file.display(), %error, "cannot write the local token; once access keys exist, commands on this host need ROLLCALL__ADMIN__TOKEN");
+    };
+    LocalToken::create(directory, admin).inspect_err(warn).ok()
 }
 
 /// Opens the admin settings. Outside cluster mode they are marked as standalone.
@@ -90,6 +135,6 @@ pub(crate) fn log_directory_problems(directory: &DataDirectory, settings_lost: b
         tracing::warn!(target: "rollcall::node", directory = %path, mode, "the data directory is readable by other users; run chmod 700 on it");
     }
     if settings_lost {
-        tracing::error!(target: "rollcall::node", directory = %path, "operators.redb is missing: operator settings (switches, blacklist, persistent data, disabled clients) are lost; restore a backup with `rollcall restore`");
+        tracing::error!(target: "rollcall::node", directory = %path, "operators.redb is missing: this node serves no clients until it has received the settings from its cluster");
     }
 }

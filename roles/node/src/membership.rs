@@ -71,6 +71,8 @@ pub(crate) struct ClusterSetup {
     raft: Option<RaftHandle>,
     /// What the cores found in their journals.
     pub(super) recovered: Recovered,
+    /// Whether the settings file has the state of a cluster, and so its access keys.
+    pub(super) has_settings: bool,
 }
 
 /// Where peers and clients reach this node.
@@ -144,6 +146,7 @@ impl ClusterSetup {
             balance_after: config.session.balance_after,
             raft: None,
             recovered: Recovered::default(),
+            has_settings: false,
         })
     }
 
@@ -213,7 +216,11 @@ impl ClusterSetup {
             settings: self.settings,
             meta_nodes: self.raft_options.charter.listed.len(),
             restored_publishers: self.recovered.publishers,
-            downtime: downtime::since_last_mark(&self.raft_options.directory),
+            // Without its access keys, the node must not serve its saved data.
+            downtime: match self.has_settings {
+                true => downtime::since_last_mark(&self.raft_options.directory),
+                false => Duration::MAX,
+            },
             standalone_settings,
         });
         let options = MemberOptions {

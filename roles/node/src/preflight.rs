@@ -15,7 +15,7 @@ use rustix::fs::{Access, access};
 
 use super::membership::node_id;
 use crate::core_plan::assign_cores;
-use crate::data_directory::inspect_journals;
+use crate::data_directory::{check_settings_lost, inspect_journals};
 use crate::error::StartError;
 use crate::release_check::copy_files;
 
@@ -49,6 +49,7 @@ pub fn check(config: &Config) -> Result<Findings, StartError> {
         Err(error) => obstacles.push(unusable(&error).to_string()),
         Ok(()) if is_running || !directory.exists() => {}
         Ok(()) => {
+            check_settings_lost(config)?;
             inspect_journals(config, directory, cores)?;
             match copy_files(directory) {
                 Ok(copy) => open_files(config, copy.path()).map_err(|why| {

@@ -17,7 +17,8 @@ use rollcall_meta_core::cluster::ClusterId;
 use crate::core_plan::{CorePlan, assign_cores};
 use crate::cores::start_cores;
 use crate::data_directory::{
-    PersistedState, find_journals, lock_directory, log_directory_problems, open_settings,
+    PersistedState, check_settings_lost, create_local_token, find_journals, lock_directory,
+    log_directory_problems, open_settings,
 };
 use crate::error::StartError;
 use crate::membership::{ClusterEndpoints, ClusterSetup};
@@ -33,10 +34,11 @@ pub(crate) fn start_and_serve(
     let assignments = assign_cores(&config)?;
     // Held until the process ends.
     let directory = lock_directory(&mut config)?;
+    let settings_lost = check_settings_lost(&config)?;
     let ((store, admin_state), path) = (open_settings(&config, &directory)?, directory.path());
-    let settings_lost = store.is_new() && directory.was_used();
     log_directory_problems(&directory, settings_lost);
     let ports = bind_ports(&config, assignments.len())?;
+    let local_token = create_local_token(path, &admin_addresses(&ports));
     // After binding: a previous process's io_uring rings hold its ports, so they have released
     // their locked memory too.
     let runtime =
@@ -46,6 +48,7 @@ pub(crate) fn start_and_serve(
         journals: find_journals(&config, &directory, assignments.len())?,
         admin_state: Arc::clone(&admin_state),
         settings_lost,
+        local_token: local_token.as_ref().map(|it| it.token.clone()),
         root: keys::root_secret(&config.cluster, path).map_err(StartError::unavailable)?,
     };
     let mut plan = CorePlan::new(&config, runtime.host.transport, &ports, persisted);
@@ -63,6 +66,7 @@ pub(crate) fn start_and_serve(
     };
     if let Some(cluster) = &mut cluster {
         cluster.recovered = gates.recovered;
+        cluster.has_settings = store.cluster().is_some();
     }
     let served = ControlInputs {
         gates,
@@ -91,6 +95,7 @@ pub(crate) fn start_and_serve(
         serve(served, wakeup)
     })
     .map_err(StartError::unavailable)?;
+    drop(local_token); // The admin ports are closed.
     // After an error no core was asked to stop, so they end with the process.
     cores.extend(raft.into_iter().chain(served?));
     join_all(cores, plan.history)
@@ -120,12 +125,15 @@ fn bind_ports(config: &Config, cores: usize) -> Result<BoundPorts, StartError> {
     Ok(ports)
 }
 
+fn admin_addresses(ports: &BoundPorts) -> Vec<SocketAddr> {
+    ports.http.iter().flat_map(|(_, listeners)| listeners).map(HttpListener::local_addr).collect()
+}
+
 fn listening_addresses(ports: &BoundPorts) -> Vec<SocketAddr> {
     let others = ports.other_listeners.iter().map(|&(_, address)| address);
-    let http = ports.http.iter().flat_map(|(_, listeners)| listeners);
     let links = ports.links.iter().flatten();
     let all = ports.bolt.iter().copied().chain(others);
-    let all = all.chain(http.map(HttpListener::local_addr));
+    let all = all.chain(admin_addresses(ports));
     all.chain(links.filter_map(|it| it.local_addr().ok())).collect()
 }
 

@@ -42,8 +42,8 @@ const SPEC: DatabaseSpec = DatabaseSpec {
     oldest_format: FORMAT_1,
     // The file is read once. A commit that does not fit into the cache writes some pages twice.
     cache_bytes: 4 << 20,
-    remedy: "the file holds the operator settings (config entries, persistent data, switches, blacklist, disabled clients); restore it from a backup, or move it \
-             away to start without them",
+    remedy: "the file holds the operator settings (access keys, config entries, persistent data, switches, blacklist, disabled clients); \
+             restore it from a backup, or on a node of a cluster move it away; otherwise start with an empty data directory and run `rollcall restore`",
 };
 const FORMAT_1: u32 = 1;
 const COMMANDS: TableDefinition<u64, &[u8]> = TableDefinition::new("commands");
@@ -123,6 +123,11 @@ impl SettingsStore {
             let _ = store.write_changes(None, &state);
         }
         Ok((store, state))
+    }
+
+    /// Whether `directory` has the file. If that cannot be told, opening it reports why.
+    pub fn exists_in(directory: &Path) -> bool {
+        directory.join(SPEC.file).try_exists().unwrap_or(true)
     }
 
     /// Whether this start created the file.

@@ -22,7 +22,7 @@ pub fn check_local(command: &Command, flags: &Flags) {
 
 /// Checks a command that contacts a node, whose address the flags in `locating` determine.
 pub(super) fn check_remote(flags: &Flags, locating: &[&str]) {
-    let used = [locating, &["--config", "--token-file"]].concat();
+    let used = [locating, &["--config", "--token-file", "--data-dir"]].concat();
     warn_unless(flags, &used, |flag| match flag {
         "--zone" => {
             "; commands list all zones, and publish in the zone of the node that they contact"

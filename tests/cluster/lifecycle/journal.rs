@@ -293,7 +293,6 @@ fn missing_files_are_reported_and_the_remaining_data_is_served(cores: usize) {
     cpu::release();
     let shard = node.data_dir().join("journal/0/0");
     fs::write(shard.join("manifest"), b"").expect("a writable folder");
-    fs::remove_file(node.data_dir().join("operators.redb")).expect("the path exists");
 
     node.restart();
 
@@ -303,7 +302,6 @@ fn missing_files_are_reported_and_the_remaining_data_is_served(cores: usize) {
     );
     assert_eq!(node.metric("rollcall_journal_damages_total"), 1);
     assert_eq!(node.metric("rollcall_journal_gaps"), 1);
-    assert_eq!(node.metric("rollcall_operators_lost"), 1);
     assert!(shard.join("manifest.damaged").exists());
     let mut observer = node.client();
     observer.subscribe_all(&services);
@@ -314,7 +312,6 @@ fn missing_files_are_reported_and_the_remaining_data_is_served(cores: usize) {
     fs::remove_dir_all(&shard).expect("the path exists");
     node.restart();
     assert_eq!(node.metric("rollcall_journal_gaps"), 1);
-    assert_eq!(node.metric("rollcall_operators_lost"), 0, "the settings file was recreated");
 }
 on_one_and_two_cores!(missing_files_are_reported_and_the_remaining_data_is_served);
 

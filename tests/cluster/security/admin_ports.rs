@@ -1,6 +1,9 @@
 //! The admin HTTP ports: access control, availability under many open connections, and the audit
 //! log.
 
+mod local_token;
+mod lost_settings;
+
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 

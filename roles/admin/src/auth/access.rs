@@ -15,6 +15,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::http::{OverTls, Preparation, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 use rollcall_meta_core::MetaState;
+use rollcall_meta_core::auth::closed::is_closed;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, EffectiveKey, PasswordClaim};
 use rollcall_protocol::nacos::credentials::is_issued_token;
 
@@ -40,6 +41,8 @@ enum AuthMethod {
     Anonymous,
     /// The admin token.
     Token,
+    /// The token in the node's data directory.
+    LocalToken,
     /// The secret of the named access key.
     Key(Box<str>),
     /// A client certificate with this name.
@@ -59,12 +62,15 @@ impl AuthMethod {
 }
 
 impl AdminGrant {
-    /// How the config history names the caller. Empty without a credential.
+    /// How the config history names the caller. Empty without a credential of its own.
     pub(crate) fn credential_name(&self) -> &str {
         match &self.method {
             AuthMethod::Key(name) | AuthMethod::Certificate(name) => name,
             AuthMethod::Token => TOKEN_NAME,
-            AuthMethod::Anonymous | AuthMethod::Loopback | AuthMethod::Open => "",
+            AuthMethod::Anonymous
+            | AuthMethod::Loopback
+            | AuthMethod::LocalToken
+            | AuthMethod::Open => "",
         }
     }
 
@@ -105,6 +111,7 @@ impl fmt::Display for AdminGrant {
         match &self.method {
             AuthMethod::Anonymous => f.write_str("none"),
             AuthMethod::Token => f.write_str("token"),
+            AuthMethod::LocalToken => f.write_str("local token"),
             AuthMethod::Key(name) => write!(f, "key {name}"),
             AuthMethod::Certificate(name) => write!(f, "certificate {name}"),
             AuthMethod::Loopback => f.write_str("loopback"),
@@ -156,7 +163,7 @@ pub(crate) fn check(
     };
     let needs = route.required_role;
     let is_anonymous = matches!(credentials, CredentialCheck::Missing) && !lacks_tls;
-    let granted = grant(policy, credentials, &head.headers, peer);
+    let granted = grant(policy, credentials, &head.headers, peer, meta_state);
     let granted = granted.map(|it| it.with_member(meta_state));
     let mut configs = match (route.configs.is_some(), &granted) {
         (true, Ok(grant)) => grant.config_rights(meta_state),
@@ -190,7 +197,9 @@ fn anonymous_rights(
     peer: SocketAddr,
     meta_state: &MetaState,
 ) -> ConfigRights {
-    let rights = if !needs_key(policy, meta_state) && policy.is_trusted(&head.headers, peer) {
+    let rights = if !needs_key(policy, meta_state)
+        && policy.may_administer(&head.headers, peer, meta_state)
+    {
         ConfigRights::all()
     } else {
         ConfigRights::of_key(ANONYMOUS, meta_state)
@@ -199,7 +208,7 @@ fn anonymous_rights(
 }
 
 fn needs_key(policy: &AccessPolicy, meta_state: &MetaState) -> bool {
-    policy.requires_keys || AccessKey::any_exists(meta_state)
+    policy.requires_keys || is_closed(meta_state)
 }
 
 fn authenticate(
@@ -208,7 +217,7 @@ fn authenticate(
     peer: SocketAddr,
     meta_state: &MetaState,
 ) -> CredentialCheck {
-    let by_certificate = || {
+    let by_certificate = |is_trusted: bool| {
         // Ignore a browser's certificate: it is sent automatically, whichever page triggers the
         // request.
         let certificate = head.extensions.get::<Arc<PeerCertificate>>();
@@ -221,13 +230,21 @@ fn authenticate(
         let uses_configs = [&key.read_config, &key.write_config, &key.propose_config]
             .iter()
             .any(|it| !it.is_empty());
-        // A provider's certificate must not cost a trusted address its role.
-        let is_member = key.has_permissions() && !policy.is_trusted(&head.headers, peer);
+        // A provider's certificate must not cost a trusted caller its role.
+        let is_member = key.has_permissions() && !is_trusted;
         let is_of_use = key.power() > AdminRole::Nothing || uses_configs || is_member;
         is_of_use.then(|| CredentialCheck::Valid(by.with(key.power())))
     };
-    let Some(given) = bearer(&head.headers) else {
-        return by_certificate().unwrap_or(CredentialCheck::Missing);
+    // Commands send the local token unasked, so it yields to a certificate, and changes nothing on a
+    // node without keys.
+    let given = bearer(&head.headers);
+    let Some(given) = given.filter(|it| !policy.is_local_token(it)) else {
+        if given.is_some() && policy.is_secured(meta_state) {
+            let grant = AuthMethod::LocalToken.with(AdminRole::Administer);
+            return by_certificate(true).unwrap_or(CredentialCheck::Valid(grant));
+        }
+        let is_trusted = policy.may_administer(&head.headers, peer, meta_state);
+        return by_certificate(is_trusted).unwrap_or(CredentialCheck::Missing);
     };
     let checked = if head.extensions.get::<VerifiedSecret>().is_some() {
         Ok(identify(policy, given, meta_state).1)
@@ -314,6 +331,7 @@ fn grant(
     credentials: CredentialCheck,
     headers: &HeaderMap,
     peer: SocketAddr,
+    meta_state: &MetaState,
 ) -> Result<AdminGrant, ApiError> {
     match credentials {
         CredentialCheck::Valid(grant) => return Ok(grant),
@@ -330,7 +348,13 @@ fn grant(
             why: "browser requests need a bearer token for this operation",
         });
     }
-    if !policy.is_trusted(headers, peer) {
+    if !policy.may_administer(headers, peer, meta_state) {
+        // The caller would be trusted if the registry had no keys.
+        if policy.is_trusted(headers, peer) {
+            return Err(ApiError::Unauthorized {
+                why: "loopback alone gives no rights: send an access key or the token in local.token of the data directory (run commands with sudo), or set [admin] trust_loopback = true",
+            });
+        }
         return Err(missing_credentials(policy, policy.is_local(headers, peer)));
     }
     let method = if policy.is_open { AuthMethod::Open } else { AuthMethod::Loopback };
@@ -558,11 +582,13 @@ mod tests {
     }
 
     #[test]
-    fn an_implied_open_bolt_port_allows_no_remote_admin_change() {
-        let access = configured("SESSION__LISTEN", "0.0.0.0:9600");
+    fn loopback_is_not_trusted_before_a_node_has_its_first_user_or_the_settings() {
+        let first_user = configured("ACCESS__FIRST_PASSWORD", "a-long-password");
+        let joining = configured("CLUSTER__META", "127.0.0.1");
 
-        assert_eq!(check(&access, FAR, &[]), Some(403));
-        assert_eq!(rejection(&access, "/digest/pushSwitch", FAR, &[]), None);
+        assert_eq!(check(&first_user, NEAR, &[]), Some(401));
+        assert_eq!(check(&joining, NEAR, &[]), Some(401));
+        assert_eq!(check(&configured("ACCESS__OPEN", ""), NEAR, &[]), None);
     }
 
     #[test]

@@ -24,8 +24,9 @@ pub struct AdminConfig {
     /// Deprecated. If true, admin changes from any host and under any host name need no token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allow_unauthenticated_admin: Option<bool>,
-    /// Whether loopback connections may make admin changes without the token, over HTTP and Bolt.
-    pub trust_loopback: bool,
+    /// Whether loopback connections may make admin changes without credentials, over HTTP and Bolt.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trust_loopback: Option<bool>,
     /// The names accepted in the `Host` header, in addition to IP addresses, `localhost` and the advertised host.
     pub host_names: Vec<String>,
     /// The addresses that may send a Bolt `CancelAddressRequest`, in addition to trusted loopback.
@@ -58,16 +59,20 @@ impl FromStr for SofaFormat {
 }
 
 impl AdminConfig {
+    /// Whether loopback is trusted while the registry has had no access key.
+    pub fn trusts_loopback_without_keys(&self) -> bool {
+        self.trust_loopback.unwrap_or(self.token.is_none())
+    }
+
     pub(super) fn read(settings: &mut RawSettings) -> Self {
         let section = "admin";
         let addresses = "must be addresses without ports, such as [\"10.0.0.7\", \"2001:db8::7\"]";
         let (token, token_file) = read_token(settings);
         let names = "must be host names without ports, such as [\"registry.example\"]";
         Self {
-            trust_loopback: settings.parsed(
+            trust_loopback: settings.parsed_if_set(
                 section,
                 "trust_loopback",
-                token.is_none(),
                 "must be true or false",
             ),
             token,

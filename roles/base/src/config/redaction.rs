@@ -22,11 +22,11 @@ const MASK: &str = "***";
 const SELECTORS: [&str; 8] =
     ["serviceName", "groupName", "namespaceId", "dataId", "dataInfoId", "group", "namespace", "id"];
 
-/// The admin token and the cluster secret, unescaped. They can have any shape.
+/// The admin token, the local token and the cluster secret, unescaped. They can have any shape.
 static CONFIGURED: RwLock<Vec<Zeroizing<Vec<u8>>>> = RwLock::new(Vec::new());
 
 /// Makes [`redact`] hide a configured secret wherever it appears.
-pub(super) fn register_secret(secret: &str) {
+pub(crate) fn register_secret(secret: &str) {
     let secret = Zeroizing::new(Unescaped::new(secret).bytes);
     let mut configured = CONFIGURED.write().unwrap_or_else(PoisonError::into_inner);
     if !secret.is_empty() && !configured.contains(&secret) {

@@ -1,8 +1,8 @@
 //! Decides which HTTP requests are trusted, and which host names this node accepts.
 //!
-//! Without a configured token, requests from this host may make changes. With one, all requests
-//! need it by default, because behind a sidecar, port-forward or proxy every request comes from
-//! this host.
+//! Without a configured token or an access key, requests from this host may make changes. Otherwise
+//! all requests need credentials by default, because behind a sidecar, port-forward or proxy every
+//! request comes from this host.
 //!
 //! A browser request is never trusted without a token. Any web page can trigger one, even under its
 //! own host name after pointing that name at this node (DNS rebinding).
@@ -10,6 +10,7 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hyper::HeaderMap;
@@ -19,7 +20,8 @@ use rollcall_core::gateway::{Attempt, GuessTarget, Verdict};
 use rollcall_io::http::RequestHead;
 use rollcall_io::tls::PeerCertificate;
 use rollcall_meta_core::MetaState;
-use rollcall_meta_core::auth::{AccessKey, AccessKeys};
+use rollcall_meta_core::auth::AccessKeys;
+use rollcall_meta_core::auth::closed::is_closed;
 use rollcall_protocol::proxy;
 use rollcall_protocol::support::networks::Networks;
 
@@ -41,8 +43,16 @@ pub struct AccessPolicy {
     pub token: Option<MaskedString>,
     /// Whether any program may make changes without a token.
     pub is_open: bool,
+    /// The token in the data directory, for commands on this host.
+    pub local_token: Option<MaskedString>,
     /// Whether programs on this host may make changes without a token.
     pub trust_loopback: bool,
+    /// Whether that trust ends when the registry is [secured](Self::is_secured).
+    pub is_trust_temporary: bool,
+    /// Whether a first user is configured.
+    pub has_first_user: bool,
+    /// Set while a starting node of a cluster cannot know whether the cluster has access keys.
+    pub awaits_settings: Arc<AtomicBool>,
     /// This host's addresses other than loopback. The kernel drops remote packets that claim one as
     /// their source.
     pub local_ips: Vec<IpAddr>,
@@ -75,7 +85,11 @@ impl Default for AccessPolicy {
         Self {
             token: None,
             is_open: false,
+            local_token: None,
             trust_loopback: true,
+            is_trust_temporary: false,
+            has_first_user: false,
+            awaits_settings: Arc::default(),
             local_ips: Vec::new(),
             host_names: Vec::new(),
             accepts_any_host_name: false,
@@ -101,7 +115,11 @@ impl AccessPolicy {
         Self {
             token: admin.token.clone(),
             is_open: config.open_admin_setting().is_some(),
-            trust_loopback: admin.trust_loopback,
+            local_token: None,
+            trust_loopback: admin.trusts_loopback_without_keys(),
+            is_trust_temporary: admin.trust_loopback.is_none(),
+            has_first_user: config.access.first_user.is_some(),
+            awaits_settings: Arc::new(AtomicBool::new(config.cluster.is_enabled())),
             local_ips: listened.map(|it| it.first().ip().to_canonical()).to_vec(),
             host_names: advertised.chain(admin.host_names.clone()).collect(),
             accepts_any_host_name: admin.allow_unauthenticated_admin == Some(true),
@@ -141,7 +159,7 @@ impl AccessPolicy {
         if is_from_browser(&head.headers) {
             self.check_host(head)?;
         }
-        let is_allowed = self.allows_remote_clients || AccessKey::any_exists(meta_state);
+        let is_allowed = self.allows_remote_clients || is_closed(meta_state);
         if is_allowed || self.is_local(&head.headers, peer) {
             Ok(())
         } else {
@@ -165,16 +183,25 @@ impl AccessPolicy {
         peer: SocketAddr,
         needs_key: bool,
     ) -> Result<bool, Duration> {
+        // It cannot be guessed, and the clients of a proxy on this host must not get it blocked.
+        if self.is_local_token(given) {
+            return Ok(true);
+        }
         if self.token.is_none() && !needs_key {
             return Ok(false);
         }
         self.judge(GuessTarget::AdminToken, given, peer, self.is_token(given))
     }
 
-    /// Whether this is the admin token. The caller must not reveal the result without
+    /// Whether this is the admin token or the local one. The caller must not reveal the result without
     /// [`Self::check_token`].
     pub fn is_token(&self, given: &str) -> bool {
-        self.token.as_ref().is_some_and(|it| it.matches(given))
+        self.token.as_ref().is_some_and(|it| it.matches(given)) || self.is_local_token(given)
+    }
+
+    /// Whether this is the token in the data directory.
+    pub fn is_local_token(&self, given: &str) -> bool {
+        self.local_token.as_ref().is_some_and(|it| it.matches(given))
     }
 
     /// Counts an attempt in the throttle of wrong secrets, and returns `is_right`. The error is how
@@ -194,7 +221,24 @@ impl AccessPolicy {
         }
     }
 
-    /// Whether a program may make changes without credentials.
+    /// Whether the registry has had an access key, is about to get one, or may have one that this
+    /// node has not received. The local token then takes the place of the trust in loopback.
+    pub fn is_secured(&self, meta_state: &MetaState) -> bool {
+        self.has_first_user || self.awaits_settings.load(Ordering::Relaxed) || is_closed(meta_state)
+    }
+
+    /// Whether a program may make admin changes without credentials.
+    pub fn may_administer(
+        &self,
+        headers: &HeaderMap,
+        peer: SocketAddr,
+        meta_state: &MetaState,
+    ) -> bool {
+        let has_trust_ended = self.is_trust_temporary && self.is_secured(meta_state);
+        self.is_open || !has_trust_ended && self.is_trusted(headers, peer)
+    }
+
+    /// Whether a program is an operator without credentials, while the registry has had no key.
     pub fn is_trusted(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
         self.is_open || self.trust_loopback && self.is_local(headers, peer)
     }

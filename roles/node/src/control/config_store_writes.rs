@@ -9,7 +9,7 @@ use rollcall_base::messages::ClientConfigWrite;
 use rollcall_core::gateway::Caller;
 use rollcall_core::gateway::config_store::ConfigOutcome;
 use rollcall_meta_core::MetaRefusal;
-use rollcall_meta_core::auth::AccessKey;
+use rollcall_meta_core::auth::closed::is_closed;
 use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
     ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
@@ -81,7 +81,7 @@ impl Control {
     }
 
     fn is_audited(&self, caller: &Caller) -> bool {
-        caller.is_operator && AccessKey::any_exists(&self.settings.state())
+        caller.is_operator && is_closed(&self.settings.state())
     }
 
     fn author(&self, caller: &Caller) -> ConfigAuthor {

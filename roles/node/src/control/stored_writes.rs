@@ -6,7 +6,7 @@ use rollcall_admin::operations::audit::audit_change;
 use rollcall_admin::operations::{overrides, settings};
 use rollcall_base::messages::StoreRequest;
 use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter};
-use rollcall_meta_core::auth::AccessKey;
+use rollcall_meta_core::auth::closed::is_closed;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Control;
@@ -35,7 +35,7 @@ impl Control {
         self.check_list_room(&write).await?;
         self.commit_stored(&write).await?;
         if write.author.is_operator
-            && AccessKey::any_exists(&self.settings.state())
+            && is_closed(&self.settings.state())
             && let Some((action, params)) = describe(&write.change)
         {
             let who = audited_name(&request.caller);

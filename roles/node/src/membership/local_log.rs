@@ -10,6 +10,7 @@ use std::rc::Rc;
 
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
+use rollcall_meta_core::auth::closed::is_closed;
 use rollcall_meta_core::config_store::ConfigStore;
 
 use super::member::ClusterMember;
@@ -29,7 +30,13 @@ impl ClusterMember {
         // A node that is in sync applies each command. One that was no member may have settings of its own.
         let is_returning =
             !self.machine().is_in_sync() && log.committed.node(self.me().id).is_some();
-        if is_returning && committed.configs().is_ahead_of(settings.state().configs()) {
+        // A crash may have kept the first access key from being saved.
+        let lacks_keys = is_closed(committed)
+            && !is_closed(&settings.state())
+            && !settings.state().configs().is_ahead_of(committed.configs());
+        if is_returning
+            && (lacks_keys || committed.configs().is_ahead_of(settings.state().configs()))
+        {
             // The access keys come with the entries, or a revoked key could read a later write.
             settings.advance_to(committed.clone());
         }

@@ -11,20 +11,23 @@ const NAMED_MAX: usize = 16;
 pub struct CancelPolicy {
     /// Whether loopback addresses are allowed.
     pub loopback: bool,
+    /// Whether they are allowed only while clients need no access key.
+    pub is_loopback_temporary: bool,
     /// The configured addresses.
     pub others: Arc<[IpAddr]>,
 }
 
 impl Default for CancelPolicy {
     fn default() -> Self {
-        Self { loopback: true, others: Arc::new([]) }
+        Self { loopback: true, is_loopback_temporary: true, others: Arc::new([]) }
     }
 }
 
 impl CancelPolicy {
-    /// Whether `peer`, in canonical form, is allowed.
-    pub(crate) fn allows(&self, peer: IpAddr) -> bool {
-        self.loopback && peer.is_loopback() || self.others.contains(&peer)
+    /// Whether `peer`, in canonical form, is allowed. `is_open` means that clients need no key.
+    pub(crate) fn allows(&self, peer: IpAddr, is_open: bool) -> bool {
+        let is_trusted = self.loopback && (is_open || !self.is_loopback_temporary);
+        is_trusted && peer.is_loopback() || self.others.contains(&peer)
     }
 
     /// Logs the clients that a request took offline on this core.
@@ -84,13 +87,17 @@ mod tests {
     fn loopback_counts_only_where_it_is_trusted() {
         let may = |loopback| CancelPolicy {
             loopback,
+            is_loopback_temporary: true,
             others: Arc::new(["10.0.0.7".parse().expect("an address")]),
         };
         let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
 
         for near in ["127.0.0.1", "::1"] {
-            assert!(may(true).allows(ip(near)) && !may(false).allows(ip(near)));
+            assert!(may(true).allows(ip(near), true) && !may(false).allows(ip(near), true));
+            assert!(!may(true).allows(ip(near), false));
         }
-        assert!(may(false).allows(ip("10.0.0.7")) && !may(true).allows(ip("10.0.0.8")));
+        assert!(
+            may(false).allows(ip("10.0.0.7"), false) && !may(true).allows(ip("10.0.0.8"), true)
+        );
     }
 }
