@@ -157,7 +157,7 @@ fn a_journal_is_verified_and_damage_ends_with_1() {
 #[test]
 fn check_config_prints_warnings_to_standard_error_and_succeeds() {
     let (code, printed, stderr) =
-        output(&mut rollcall(&["check-config", "--listen", "0.0.0.0:9600"]));
+        output(&mut rollcall(&["check-config", "--session-http", "0.0.0.0:9603"]));
 
     assert_eq!(code, Some(0), "{stderr}");
     assert!(stderr.starts_with("rollcall: warning: "), "{stderr}");

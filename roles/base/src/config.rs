@@ -138,7 +138,6 @@ impl Config {
     pub fn read(mut settings: RawSettings) -> Result<Self, ConfigErrors> {
         let mut config = Self::read_sections(&mut settings);
         config.derive_from_peer_list(&mut settings);
-        config.imply_open_bolt(&settings);
         config.yield_default_ports(&settings);
         let links_authorized =
             config.tls.links == TlsMode::Require || config.access.is_open(Port::Links);

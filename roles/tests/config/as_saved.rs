@@ -106,8 +106,6 @@ fn quotes_that_a_running_cluster_depends_on_keep_working() {
 fn a_misspelled_variable_is_named_and_those_of_others_are_ignored() {
     for (name, intended) in [
         ("ROLLCALL_NODE_ZONE", "ROLLCALL__NODE__ZONE"),
-        ("ROLLCALL_ADMIN__TOKN", "ROLLCALL__ADMIN__TOKEN"),
-        ("ROLLCALL_TOKEN", "ROLLCALL__ADMIN__TOKEN"),
         ("ROLLCALL_DATA_DIR", "ROLLCALL__NODE__DATA_DIR"),
         ("ROLCALL__NODE__BIND", "ROLLCALL__NODE__BIND"),
         ("rollcall__node__bind", "ROLLCALL__NODE__BIND"),
@@ -131,6 +129,43 @@ fn a_misspelled_variable_is_named_and_those_of_others_are_ignored() {
         ("ROLLCALL_HTTP", "x"),
         ("ROLLCALL_ZONE", "east"),
         ("ROLLCALL__NODE__ZONE", "east"),
+    ]);
+    assert_eq!(others.expect("valid").warnings(), [""; 0]);
+}
+
+#[test]
+fn a_misspelled_variable_for_a_credential_stops_a_node_and_warns_a_command() {
+    for (name, intended) in [
+        ("ROLLCALL_ADMIN__TOKN", "ADMIN__TOKEN"),
+        ("ROLLCALL_TOKEN", "ADMIN__TOKEN"),
+        ("ROLLCALL_ADMINTOKEN", "ADMIN__TOKEN"),
+        ("ROLLCALL_ACCESS_TOKEN_FILE", "ADMIN__TOKEN_FILE"),
+        ("ROLLCALL_ACCESS_FIRST_PASSWORD", "ACCESS__FIRST_PASSWORD"),
+        ("ROLLCALL_ADMIN_PASSWORD", "ACCESS__FIRST_PASSWORD"),
+        ("ROLL_CALL_FIRST_PASWORD", "ACCESS__FIRST_PASSWORD"),
+        ("rollcall.access.first-password", "ACCESS__FIRST_PASSWORD"),
+        ("rollcall__access__first_password_file", "ACCESS__FIRST_PASSWORD_FILE"),
+        ("ROLLCALL__ACCESS__PASSWORD", "ACCESS__FIRST_PASSWORD"),
+        ("ROLCALL__CLUSTER__SECRET", "CLUSTER__SECRET"),
+        ("ROLLCALL_NODE_SECRET_FILE", "CLUSTER__SECRET_FILE"),
+    ] {
+        let error = load(&[(name, "do-not-print-this")]).expect_err(name).to_string();
+
+        assert!(error.contains(name) && !error.contains("do-not-print"), "{error}");
+        assert!(error.ends_with(&format!("did you mean ROLLCALL__{intended}?")), "{error}");
+    }
+    let command = Config::load_for_command(None, [variable("ROLLCALL_TOKEN", "x")], []);
+    assert_eq!(command.expect("valid").input_warnings.len(), 1);
+    let others = load(&[
+        ("ROLLCALL_TOKEN_SERVICE_HOST", "10.0.0.1"),
+        ("ROLLCALL_SECRET_PORT", "tcp://10.0.0.1:9600"),
+        ("ROLLCALL_SECRET_PORT_80_TCP", "tcp://10.0.0.1:80"),
+        ("ROLLCALL_FROM_TOKEN", "x"),
+        ("ROLLCALL_DB_PASSWORD", "x"),
+        ("ROLLCALL_GITHUB_TOKEN", "x"),
+        ("ADMIN_TOKEN", "x"),
+        ("ROLLCALL_TOKEN", TOKEN),
+        ("ROLLCALL__ADMIN__TOKEN", TOKEN),
     ]);
     assert_eq!(others.expect("valid").warnings(), [""; 0]);
 }

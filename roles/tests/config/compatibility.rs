@@ -5,6 +5,7 @@ use rollcall_base::config::{Config, ListenOrOff, Port};
 use super::parse;
 
 const EXPOSED: &str = "[session]\nlisten = \"0.0.0.0:9600\"\nhttp = \"0.0.0.0:9603\"\n";
+const OPEN_BOLT: &str = "[access]\nopen = [\"bolt\"]\n";
 
 fn valid(text: &str) -> Config {
     parse("file", text).unwrap_or_else(|errors| panic!("{text}\n{errors:#?}"))
@@ -18,22 +19,21 @@ fn reloaded(config: &Config) -> Config {
 }
 
 #[test]
-fn an_explicit_non_loopback_listen_means_open_bolt_with_a_warning() {
+fn a_non_loopback_listen_needs_an_access_policy() {
     for address in ["0.0.0.0:9600", "[::]:9600", "10.0.0.5:9600", "0.0.0.0:0"] {
         let listen = format!("[session]\nlisten = \"{address}\"\n");
-        let implied = valid(&listen);
-        let explicit = valid(&format!("{listen}[access]\nopen = [\"bolt\"]\n"));
+        let errors = parse("file", &listen).expect_err(address);
+        let explicit = valid(&format!("{listen}{OPEN_BOLT}"));
 
-        let warnings = implied.warnings();
-        assert_eq!(warnings.len(), 1, "{warnings:?}");
-        assert!(warnings[0].contains("open = [\"bolt\"]"), "{warnings:?}");
+        assert_eq!(errors.len(), 1, "{errors:?}");
+        assert!(errors[0].contains("[session] listen") && errors[0].contains("[access] open"));
         assert_eq!(explicit.warnings(), Vec::<String>::new());
-        assert_eq!(reloaded(&implied), explicit);
+        assert_eq!(reloaded(&explicit), explicit);
     }
 }
 
 #[test]
-fn nothing_is_implied_for_loopback_an_explicit_open_or_required_certificates() {
+fn bolt_is_not_open_for_loopback_an_explicit_open_or_required_certificates() {
     let certificates =
         "[tls]\ncertificate = \"a\"\nkey = \"b\"\nclient_authority = \"c\"\nbolt = \"require\"\n";
     let data_only = "[node]\nroles = \"data\"\n[cluster]\nmeta = [\"127.0.0.2\"]\n";
@@ -61,7 +61,7 @@ fn bind_and_the_nacos_and_dns_ports_need_an_explicit_open() {
         ("[nacos]\ngrpc = \"0.0.0.0:9848\"\n", "[nacos] grpc"),
         ("[dns]\nlisten = \"0.0.0.0:9653\"\n", "[dns] listen"),
     ] {
-        let errors = parse("file", &format!("{EXPOSED}{more}")).expect_err(more);
+        let errors = parse("file", &format!("{EXPOSED}{OPEN_BOLT}{more}")).expect_err(more);
 
         assert_eq!(errors.len(), 1, "{errors:?}");
         assert!(errors[0].contains(key) && errors[0].contains("--open"), "{errors:?}");
@@ -72,7 +72,7 @@ fn bind_and_the_nacos_and_dns_ports_need_an_explicit_open() {
 fn allow_unauthenticated_admin_is_accepted_with_a_deprecation_warning() {
     for value in [true, false] {
         let key = format!("[admin]\nallow_unauthenticated_admin = {value}\n");
-        let (local, exposed) = (valid(&key), valid(&format!("{EXPOSED}{key}")));
+        let (local, exposed) = (valid(&key), valid(&format!("{EXPOSED}{OPEN_BOLT}{key}")));
 
         let warnings = local.warnings();
         assert_eq!(warnings.len(), 1, "{warnings:?}");
@@ -80,7 +80,7 @@ fn allow_unauthenticated_admin_is_accepted_with_a_deprecation_warning() {
         assert!(!local.access.requires_keys());
         assert_eq!(reloaded(&local), local);
         assert!(exposed.access.is_open(Port::Bolt));
-        assert_eq!(exposed.warnings().len(), 2 + usize::from(value));
+        assert_eq!(exposed.warnings().len(), 1 + usize::from(value));
         assert_eq!(reloaded(&exposed).admin, exposed.admin);
     }
     valid("[admin]\nallow_unauthenticated_admin = false\ntoken = \"a-token-nobody-guesses\"\n");

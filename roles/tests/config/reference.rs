@@ -36,7 +36,8 @@ accept a value with a unit:
 
 Text files may have a byte order mark and Windows line breaks, and may be UTF-16. Whitespace around the value of a variable
 is ignored. So are quotes, with a warning; only the name of the cluster keeps them. A variable that resembles a setting, such
-as `ROLLCALL_NODE_ZONE`, has no effect and causes a warning. A relative path in the file starts from the working directory.
+as `ROLLCALL_NODE_ZONE`, has no effect and causes a warning; one that resembles a password, token or secret stops the node.
+A relative path in the file starts from the working directory.
 A certificate, key, secret or token that is not found there is looked for next to the configuration file.
 
 To validate a configuration and print the effective values, run:

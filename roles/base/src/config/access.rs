@@ -17,9 +17,6 @@ pub struct AccessConfig {
     /// The listeners that allow unauthenticated remote access. A list without Bolt and Nacos requires a key from every client.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub open: Option<OpenPorts>,
-    /// Whether `open` was not set and is implied by a non-loopback `[session] listen`.
-    #[serde(skip)]
-    pub is_implied: bool,
     /// The proxies that may name the address of their clients.
     pub trusted_proxies: NetworkList,
     /// The header in which those proxies name the console's user.
@@ -70,17 +67,8 @@ impl AccessConfig {
         Self {
             open: open.or_else(|| first_user.is_some().then(OpenPorts::default)),
             first_user,
-            is_implied: false,
             trusted_proxies,
             console_user_header,
-        }
-    }
-
-    /// Opens `port` unless `open` is set.
-    pub(super) fn imply(&mut self, port: Port) {
-        if self.open.is_none() {
-            self.open = Some(OpenPorts(vec![port]));
-            self.is_implied = true;
         }
     }
 

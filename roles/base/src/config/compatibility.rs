@@ -1,26 +1,12 @@
 //! Adjustments that let a configuration written for a node with only the Bolt and HTTP ports start unchanged.
 //!
-//! Such a configuration has no `[access] open`, and it may use a port that is the default of a Nacos or DNS listener.
+//! Such a configuration may use a port that is the default of a Nacos or DNS listener.
 
 use super::Config;
-use super::access::Port;
 use super::listen::{Listen, ListenOrOff};
 use super::settings::RawSettings;
 
 impl Config {
-    /// Treats an explicit non-loopback `[session] listen` without `[access] open` as `open = ["bolt"]`.
-    ///
-    /// An address that comes from `[node] bind` is not explicit. A port that requires client certificates needs no `open`.
-    pub(super) fn imply_open_bolt(&mut self, settings: &RawSettings) {
-        let is_exposed =
-            settings.was_set("session", "listen") && !self.session.listen.is_loopback();
-        let is_anonymous =
-            self.serves_clients() && !self.tls.requires_client_certificate(self.tls.bolt);
-        if is_exposed && is_anonymous {
-            self.access.imply(Port::Bolt);
-        }
-    }
-
     /// Moves listeners at their default address out of the way of the configured Bolt and HTTP listeners.
     pub(super) fn yield_default_ports(&mut self, settings: &RawSettings) {
         let required = [
@@ -57,13 +43,6 @@ impl Config {
 
     /// One warning for each adjustment and each deprecated key.
     pub(super) fn compatibility_warnings(&self) -> impl Iterator<Item = String> {
-        let implied = self.access.is_implied.then(|| {
-            format!(
-                "[session] listen = {} is reachable from other hosts and [access] open is not set, so open = [\"bolt\"] is assumed: \
-                 clients need no key until one exists; set [access] open (--open bolt) to confirm, or open = [] to require keys",
-                self.session.listen
-            )
-        });
         let deprecated = self.admin.allow_unauthenticated_admin.map(|is_allowed| {
             let advice = if is_allowed {
                 "set [admin] token instead, or add \"http\" to [access] open"
@@ -75,6 +54,6 @@ impl Config {
         let displaced = self.displaced.iter().map(|key| {
             format!("{key} is off because another listener uses its default port: set it to a free address or to \"off\"")
         });
-        implied.into_iter().chain(deprecated).chain(displaced)
+        deprecated.into_iter().chain(displaced)
     }
 }

@@ -1,7 +1,8 @@
 //! Recognizes environment variables that were probably meant as settings, but have no effect.
 //!
-//! They cannot be errors: Kubernetes defines variables such as `ROLLCALL_PORT` for a Service named
-//! `rollcall`, and scripts have variables of their own.
+//! Most only cause a warning: Kubernetes defines variables such as `ROLLCALL_PORT` for a Service named
+//! `rollcall`, and scripts have variables of their own. One for a credential is an error, because
+//! the node would run without its protection.
 
 use super::error::environment_variable;
 use super::settings::distance;
@@ -12,15 +13,53 @@ const CONFIG_VARIABLE: &str = "ROLLCALL_CONFIG";
 /// What people try in place of [`HTTP_VARIABLE`].
 const HTTP_GUESSES: [&str; 8] =
     ["http", "httpaddr", "addr", "address", "url", "server", "servers", "endpoints"];
+/// The section and key of each credential, the key of its file, and the words that name it.
+const CREDENTIALS: [(&str, [&str; 2], &[&str]); 3] = [
+    ("access", ["first_password", "first_password_file"], &["password", "passwd", "pass", "pwd"]),
+    ("admin", ["token", "token_file"], &["token"]),
+    ("cluster", ["secret", "secret_file"], &["secret"]),
+];
+const FILE_WORDS: [&str; 3] = ["file", "path", "filename"];
+/// The words that can accompany the name of a credential. Any other marks a variable of someone else.
+const QUALIFIERS: &str = "node session data meta nacos dns cluster tls access admin log first initial user auth security key";
+
+/// The variable for a password, token or secret that `variable` resembles.
+pub(super) fn intended_credential(variable: &str, value: &str) -> Option<String> {
+    let lower = variable.to_ascii_lowercase();
+    let words = lower.split(|it: char| !it.is_ascii_alphanumeric());
+    let words = Vec::from_iter(words.filter(|it| !it.is_empty()));
+    let is_prefix = |it: &[&str]| distance("rollcall", &it.concat()) <= 1;
+    let prefix = (1..=2).find(|count| words.get(..*count).is_some_and(is_prefix))?;
+    let words = &words[prefix..];
+    if is_service_link(&lower, value) {
+        return None;
+    }
+    let resembles = |valid: &str, word: &str| distance(valid, word) <= usize::from(valid.len() > 3);
+    let has_any =
+        |valid: &[&str]| valid.iter().any(|it| words.iter().any(|word| resembles(it, word)));
+    let known = CREDENTIALS.iter().flat_map(|(.., names)| names.iter().copied());
+    let known = Vec::from_iter(known.chain(FILE_WORDS).chain(QUALIFIERS.split(' ')));
+    let is_ours = words.iter().all(|word| known.iter().any(|it| resembles(it, word)));
+    let by_words = CREDENTIALS.iter().find(|(.., names)| is_ours && has_any(names));
+    if let Some((section, keys, _)) = by_words {
+        return Some(environment_variable(section, keys[usize::from(has_any(&FILE_WORDS))]));
+    }
+    // Words may have run together.
+    let keys = CREDENTIALS.iter().flat_map(|(section, keys, _)| keys.map(|key| (*section, key)));
+    intended(&words.concat(), keys).filter(|it| !is_known(it))
+}
+
+fn is_known(variable: &str) -> bool {
+    [HTTP_VARIABLE, CONFIG_VARIABLE].contains(&variable)
+}
 
 /// The part of a variable's name after a prefix that resembles `ROLLCALL_`. `None` for a variable
 /// that is known, or belongs to someone else.
 pub(super) fn suspect(variable: &str, value: &str) -> Option<String> {
     let lower = variable.to_ascii_lowercase();
     let (prefix, name) = lower.split_once('_')?;
-    let is_known = [HTTP_VARIABLE, CONFIG_VARIABLE].contains(&variable);
     let is_ours = distance("rollcall", prefix) <= 1;
-    (is_ours && !is_known && !is_service_link(&lower, value)).then(|| name.to_owned())
+    (is_ours && !is_known(variable) && !is_service_link(&lower, value)).then(|| name.to_owned())
 }
 
 /// Whether Kubernetes or a Docker link defines such a variable.

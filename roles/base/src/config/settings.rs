@@ -55,6 +55,8 @@ pub struct RawSettings {
     warnings: Vec<String>,
     /// The variables that may be misspelled settings, with the result of [`misspelled::suspect`].
     suspects: BTreeMap<String, String>,
+    /// The variables that resemble the variable of a credential, with that variable.
+    misspelled_credentials: BTreeMap<String, String>,
     /// The directory of the configuration file.
     directory: Option<PathBuf>,
     /// Whether the settings are for a command that contacts a node, and not for the node itself.
@@ -122,14 +124,21 @@ impl RawSettings {
     pub fn add_environment(&mut self, variables: impl IntoIterator<Item = (String, String)>) {
         let variables = Vec::from_iter(variables);
         self.nacos_image = NacosImageVariables::find(&variables);
-        for (variable, value) in variables {
+        for (variable, value) in variables.clone() {
             if variable == data_dir::DEFAULT_VARIABLE {
                 self.default_data_dir = (!value.is_empty()).then(|| value.into());
                 continue;
             }
             let Some(name) = variable.strip_prefix(ENVIRONMENT_PREFIX) else {
-                let suspect = misspelled::suspect(&variable, &value);
-                self.suspects.extend(suspect.map(|name| (variable, name)));
+                match misspelled::intended_credential(&variable, &value) {
+                    // A script may pass its own variable on to the right one.
+                    Some(it) if variables.contains(&(it.clone(), value.clone())) => {}
+                    Some(it) => _ = self.misspelled_credentials.insert(variable, it),
+                    None => {
+                        let suspect = misspelled::suspect(&variable, &value);
+                        self.suspects.extend(suspect.map(|name| (variable, name)));
+                    }
+                }
                 continue;
             };
             let name = name.to_ascii_lowercase();
@@ -314,6 +323,7 @@ impl RawSettings {
     /// Returns the warnings, or all errors, including unknown keys and sections.
     pub fn finish(mut self) -> Result<Vec<String>, ConfigErrors> {
         self.warn_of_misspelled_variables();
+        self.reject_misspelled_credentials();
         self.reject_unknown_sections();
         self.reject_unknown_keys();
         if self.errors.is_empty() { Ok(self.warnings) } else { Err(ConfigErrors(self.errors)) }
@@ -377,6 +387,18 @@ impl RawSettings {
         }
     }
 
+    /// A command only warns: without its credential, the node refuses it.
+    fn reject_misspelled_credentials(&mut self) {
+        for (variable, nearest) in std::mem::take(&mut self.misspelled_credentials) {
+            if self.is_for_command {
+                self.warn(format!("the variable {variable} is ignored; did you mean {nearest}?"));
+            } else {
+                let origin = SettingOrigin::Environment(variable);
+                self.errors.push(ConfigError::UnknownKey { origin, nearest });
+            }
+        }
+    }
+
     fn reject(&mut self, setting: RawSetting, problem: &str) {
         self.errors.push(ConfigError::Value {
             origin: setting.origin,
@@ -407,7 +429,11 @@ impl RawSettings {
                 (distance, *valid)
             });
             let (section, key) = nearest(candidates).unwrap_or_default();
-            let nearest = setting.origin.with_key(section, key);
+            let credential = match &setting.origin {
+                SettingOrigin::Environment(name) => misspelled::intended_credential(name, ""),
+                SettingOrigin::File { .. } | SettingOrigin::Flag(_) => None,
+            };
+            let nearest = credential.unwrap_or_else(|| setting.origin.with_key(section, key));
             self.errors.push(ConfigError::UnknownKey { origin: setting.origin, nearest });
         }
     }

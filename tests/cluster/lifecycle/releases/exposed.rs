@@ -1,4 +1,4 @@
-//! A node that listens on all addresses starts without `[access] open`, and `allow_unauthenticated_admin` keeps its meaning.
+//! A node that listens on all addresses needs `[access] open`, and `allow_unauthenticated_admin` keeps its meaning.
 //!
 //! All requests go over loopback. A request with `X-Forwarded-For` counts as remote.
 
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 const REMOTE: &str = "X-Forwarded-For: 10.0.0.9\r\n";
 const TOKEN: &str = "a-token-nobody-guesses";
-const IMPLIED: &str = "open = [\"bolt\"]";
+const OPEN_BOLT: &str = "access.open = [\"bolt\"]";
 const DEPRECATED: &str = "allow_unauthenticated_admin is deprecated";
 
 /// Where the addresses are set.
@@ -70,7 +70,7 @@ impl Exposed {
     }
 
     fn start(wildcard: &str, source: Source, more: &str) -> Self {
-        let node = Self::spawn(wildcard, source, more);
+        let node = Self::spawn(wildcard, source, &format!("{OPEN_BOLT}\n{more}"));
         eventually("the node is ready", || {
             let log = node.log();
             assert!(!log.lines().any(|it| it.starts_with("rollcall: ")), "{log}");
@@ -121,10 +121,13 @@ impl Drop for Exposed {
 }
 
 #[test]
-fn a_wildcard_listen_without_open_serves_clients_with_a_warning() {
+fn a_wildcard_listen_serves_clients_only_with_open() {
     let services = ["com.example.Echo".to_owned()];
     for wildcard in ["0.0.0.0", "[::]"] {
         for source in [Source::Flags, Source::Variables, Source::File] {
+            let mut refused = Exposed::spawn(wildcard, source, "");
+            assert_eq!(wait(&mut refused.process, WAIT_TIMEOUT).code(), Some(64));
+            assert!(refused.log().contains("[access] open"), "{}", refused.log());
             let node = Exposed::start(wildcard, source, "");
 
             let mut client = RawClient::connect(node.addresses.bolt);
@@ -135,7 +138,6 @@ fn a_wildcard_listen_without_open_serves_clients_with_a_warning() {
             let servers =
                 http::request_with(node.addresses.session, "GET", "/api/servers/query", REMOTE);
             assert_eq!(servers.body, node.addresses.bolt.to_string());
-            node.assert_warns(IMPLIED);
             assert_eq!((node.change(""), node.change(REMOTE)), (200, 403));
         }
     }
@@ -158,14 +160,14 @@ fn allow_unauthenticated_admin_accepts_remote_changes_with_a_deprecation_warning
     assert_eq!(node.change(REMOTE), 200);
     assert_eq!(node.change("Origin: https://example.org\r\n"), 403);
     node.assert_warns(DEPRECATED);
-    node.assert_warns(IMPLIED);
     let services = ["com.example.Echo".to_owned()];
     RawClient::connect(node.addresses.bolt).publish_all(&services, "provider", 1, "10.0.0.1:12200");
 }
 
 #[test]
 fn an_exposed_nacos_port_and_bind_need_an_explicit_open() {
-    let mut node = Exposed::spawn("0.0.0.0", Source::Flags, "nacos.grpc = \"0.0.0.0:0\"");
+    let more = format!("{OPEN_BOLT}\nnacos.grpc = \"0.0.0.0:0\"");
+    let mut node = Exposed::spawn("0.0.0.0", Source::Flags, &more);
     let mut bind = rollcall(["check-config", "--bind", "0.0.0.0"]);
     let bind = bind.output().expect("the program runs");
 

@@ -104,6 +104,10 @@ fn every_recorded_setting_takes_effect_from_the_file_its_variable_and_its_flag()
         }
 
         for command in &mut commands {
+            // A release without this key let everybody use an exposed Bolt port.
+            if !recorded.contains("ROLLCALL__ACCESS__OPEN") {
+                command.args(["--open", "bolt"]);
+            }
             let printed = stdout(command.current_dir(folder.path()));
 
             for setting in &settings {
