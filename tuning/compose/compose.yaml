@@ -5,11 +5,12 @@ name: rollcall
 x-node: &node
   image: rollcall
   environment:
-    ROLLCALL__CLUSTER__META: rollcall-1,rollcall-2,rollcall-3
-    ROLLCALL__CLUSTER__SECRET: ${CLUSTER_SECRET:?set CLUSTER_SECRET to 16 or more random characters}
-    ROLLCALL__ADMIN__TOKEN: ${ADMIN_TOKEN:?set ADMIN_TOKEN to 16 or more random characters}
-    ROLLCALL__ACCESS__OPEN: bolt,nacos
-    ROLLCALL__NODE__CORES: "1"
+    - ROLLCALL__CLUSTER__META=rollcall-1,rollcall-2,rollcall-3
+    - ROLLCALL__CLUSTER__SECRET=${CLUSTER_SECRET:?set CLUSTER_SECRET to 16 or more random characters}
+    - ROLLCALL__ADMIN__TOKEN=${ADMIN_TOKEN:?set ADMIN_TOKEN to 16 or more random characters}
+    # Sets ROLLCALL__ACCESS__OPEN if OPEN_PORTS is set, and otherwise ROLLCALL__ACCESS__FIRST_PASSWORD.
+    - ROLLCALL__ACCESS__${OPEN_PORTS:+OPEN=}${OPEN_PORTS:-FIRST_PASSWORD=${FIRST_PASSWORD:?set FIRST_PASSWORD for a new cluster, or OPEN_PORTS=bolt,nacos for an existing one whose clients do not log in}}
+    - ROLLCALL__NODE__CORES=1
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges]

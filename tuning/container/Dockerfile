@@ -16,8 +16,8 @@ COPY --from=build --chown=65532:65532 /data/ /var/lib/
 USER 65532:65532
 VOLUME /var/lib/rollcall
 # Clients reach the ports of a container from outside, so all addresses are listened on. Requests that change something need
-# ROLLCALL__ADMIN__TOKEN then. A standalone node starts only with ROLLCALL__ACCESS__FIRST_PASSWORD, which requires logins,
-# or with ROLLCALL__ACCESS__OPEN, which lists the ports that need none.
+# credentials then, which `docker exec` finds in the data directory. A standalone node starts only with
+# ROLLCALL__ACCESS__FIRST_PASSWORD, which requires logins, or with ROLLCALL__ACCESS__OPEN, which lists the ports that need none.
 # For a cluster, set ROLLCALL__CLUSTER__META and ROLLCALL__CLUSTER__SECRET or ROLLCALL__CLUSTER__SECRET_FILE, the same on every node.
 ENV ROLLCALL__NODE__DATA_DIR=/var/lib/rollcall \
     ROLLCALL__SESSION__LISTEN=0.0.0.0:9600 \

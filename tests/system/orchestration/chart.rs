@@ -211,3 +211,55 @@ fn an_upgrade_stops_no_ready_pod_while_another_is_down() {
         assert_eq!(error.contains("would stop"), !is_allowed, "{error}");
     }
 }
+
+/// Renders the chart with these flags, as if the API server had the `objects`, which are keyed by
+/// their kind. Returns the value of `[access] open`, and whether there is a first password.
+fn access(objects: &Value, flags: &str) -> Result<(String, bool), String> {
+    let script = r#"cp -r "$0/helm/rollcall" chart
+        sed -Ei 's/lookup "[^"]*" ("[^"]*") [$]namespace .*[)]/dig \1 dict $.Values.global)/' chart/templates/_access.tpl
+        helm template prod chart --namespace registry --set-json "global=$1" $2"#;
+    let directory = tempfile::tempdir().unwrap();
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script, TUNING, &objects.to_string(), flags]);
+    let output = shell.current_dir(&directory).output().unwrap();
+    if !output.status.success() {
+        return Err(String::from_utf8(output.stderr).unwrap());
+    }
+    let objects = YamlLoader::load_from_str(&String::from_utf8(output.stdout).unwrap());
+    let release = Release(objects.unwrap().iter().map(to_json).collect());
+    let variables = &release.pod()["spec"]["containers"][0]["env"];
+    let open = named(variables, &json!("ROLLCALL__ACCESS__OPEN"))["value"].as_str().unwrap();
+    Ok((open.to_owned(), variables.to_string().contains("secrets/first-password")))
+}
+
+#[test]
+fn only_a_new_installation_gets_a_first_password() {
+    let [new, open, closed] =
+        [json!({}), json!({ "open": ["bolt", "nacos"] }), json!({ "open": [] })]
+            .map(|it| Release::render(&it));
+    let kept = |it: &Release| json!({ "Secret": it.get("Secret") });
+    let live =
+        |it: &Release| json!({ "Secret": it.get("Secret"), "StatefulSet": it.get("StatefulSet") });
+    let (logins, everybody, keys) = (("", true), ("bolt,nacos", false), ("", false));
+    for (objects, flags, (ports, has_password)) in [
+        (json!({}), "", logins),
+        (json!({}), "--set existingSecret=ours", logins),
+        (json!({}), "--set open={bolt,nacos}", everybody),
+        (json!({}), "--set env.ROLLCALL__ACCESS__FIRST_PASSWORD=ours", keys),
+        (json!({}), "--is-upgrade", everybody),
+        (live(&new), "--is-upgrade", logins),
+        (live(&open), "--is-upgrade", everybody),
+        (live(&open), "--is-upgrade --set existingSecret=ours", everybody),
+        (live(&closed), "--is-upgrade", keys),
+        (kept(&new), "", logins),
+        (kept(&open), "", everybody),
+    ] {
+        assert_eq!(
+            access(&objects, flags),
+            Ok((ports.to_owned(), has_password)),
+            "{flags} {objects}"
+        );
+    }
+    let refused = access(&kept(&open), "--set existingSecret=ours");
+    assert!(refused.unwrap_err().contains("no key first-password"));
+}

@@ -11,17 +11,39 @@ use super::TUNING;
 use super::chart::items;
 use super::containers::Containers;
 
-#[test]
-fn the_services_of_the_compose_file_form_a_cluster() {
+const PASSWORD: &str = "the-first-password";
+
+/// Renders the Compose file with the two secrets and these variables.
+fn render(variables: &[(&str, &str)]) -> Result<Value, String> {
     require("the Compose file", &["docker-compose"]);
     let mut compose = Command::new("docker-compose");
     compose.args(["--file", &format!("{TUNING}/compose/compose.yaml")]);
     compose.args(["config", "--format", "json"]);
     compose.env("CLUSTER_SECRET", "the-secret-of-this-cluster");
-    let rendered = compose.env("ADMIN_TOKEN", "the-token-of-this-cluster");
-    let rendered = rendered.output().unwrap();
-    assert!(rendered.status.success(), "{rendered:?}");
-    let project: Value = serde_json::from_slice(&rendered.stdout).unwrap();
+    compose.env("ADMIN_TOKEN", "the-token-of-this-cluster");
+    let rendered = compose.envs(variables.iter().copied()).output().unwrap();
+    serde_json::from_slice(&rendered.stdout)
+        .map_err(|_| String::from_utf8(rendered.stderr).unwrap())
+}
+
+#[test]
+fn the_compose_file_needs_a_password_or_open_ports() {
+    let access = |variable| {
+        let project = render(&[variable]).unwrap();
+        let variables = &project["services"]["rollcall-1"]["environment"];
+        ["OPEN", "FIRST_PASSWORD"].map(|it| variables[format!("ROLLCALL__ACCESS__{it}")].clone())
+    };
+
+    assert_eq!(access(("FIRST_PASSWORD", PASSWORD)), [Value::Null, PASSWORD.into()]);
+    assert_eq!(access(("OPEN_PORTS", "bolt,nacos")), ["bolt,nacos".into(), Value::Null]);
+    for variables in [&[][..], &[("FIRST_PASSWORD", "")]] {
+        assert!(render(variables).unwrap_err().contains("OPEN_PORTS=bolt,nacos"));
+    }
+}
+
+#[test]
+fn the_services_of_the_compose_file_form_a_cluster_that_requires_logins() {
+    let project = render(&[("FIRST_PASSWORD", PASSWORD)]).unwrap();
     let services = project["services"].as_object().unwrap();
 
     let mut containers = Containers::new(3);
@@ -35,6 +57,13 @@ fn the_services_of_the_compose_file_form_a_cluster() {
         let check: Vec<_> = words.map(text).collect();
         eventually("the health check passes", || containers.exec(name, &check.join(" ")).is_ok());
     }
+    containers.assert_requires_login("rollcall-2", PASSWORD);
+    let allow = "/usr/bin/rollcall access add-key anonymous --publish service --subscribe service";
+    containers.exec("rollcall-1", allow).expect("the key is created");
+    eventually("the third node has the key", || {
+        let keys = containers.exec("rollcall-3", "/usr/bin/rollcall access list");
+        keys.is_ok_and(|it| it.contains("service"))
+    });
     let mut publisher = RawClient::connect(containers.address("rollcall-1", 9600));
     let mut subscriber = RawClient::connect(containers.address("rollcall-3", 9600));
     let service = Registration::new("service", "publisher");

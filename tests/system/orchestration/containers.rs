@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use rollcall_tests::container::Image;
-use rollcall_tests::{Network, WAIT_TIMEOUT, cpu};
+use rollcall_tests::{Network, WAIT_TIMEOUT, cpu, http};
 use tempfile::TempDir;
 
 /// Explicit limits, because some hosts cannot grant the engine's defaults.
@@ -83,6 +83,17 @@ impl Containers {
     /// Runs a command in a container, with the container's environment.
     pub(super) fn exec(&self, name: &str, command: &str) -> Result<String, String> {
         self.image.try_podman(&format!("exec {name} {command}"))
+    }
+
+    /// Checks that a Nacos client needs this password of the first user, and a command in the container none.
+    pub(super) fn assert_requires_login(&self, name: &str, password: &str) {
+        let (nacos, list) = (self.address(name, 8848), "/nacos/v1/ns/instance/list?serviceName=a");
+        assert_eq!(http::get(nacos, list).status, 403);
+        let form = format!("username=nacos&password={password}");
+        let login = http::post_form(nacos, "/nacos/v1/auth/login", &form).json();
+        let token = login["accessToken"].as_str().expect("a token");
+        assert_eq!(http::get(nacos, &format!("{list}&accessToken={token}")).status, 200);
+        self.exec(name, "/usr/bin/rollcall access list").expect("commands find credentials");
     }
 
     /// A port of a running container.

@@ -14,6 +14,7 @@ const ZONES: [Option<&str>; 3] = [Some("east-1a"), Some("east-1b"), Some("east-1
 #[test]
 fn the_chart_forms_a_cluster_and_a_rolling_update_shortens_no_list() {
     let release = Release::render(&json!({
+        "open": ["bolt", "nacos"],
         "config": "[session]\ndrain_ms = 500\n",
         "env": { "ROLLCALL__NODE__CORES": 1 },
     }));
@@ -66,6 +67,18 @@ fn the_chart_forms_a_cluster_and_a_rolling_update_shortens_no_list() {
     }
     earlier.until_closed(WAIT_TIMEOUT);
     assert_serves_although_unready(&containers, &release, &pods[0]);
+}
+
+#[test]
+fn a_new_installation_requires_the_generated_password() {
+    let values = json!({ "replicas": 1, "metaNodes": 1, "env": { "ROLLCALL__NODE__CORES": 1 } });
+    let (release, pod) = (Release::render(&values), pod_name(0));
+    let mut containers = Containers::new(1);
+    start_pod(&mut containers, &release, &pod, None);
+    wait_until_ready(&containers, &release, &pod);
+
+    let password = decode_secret(&release.get("Secret")["data"]["first-password"]);
+    containers.assert_requires_login(&pod, &password);
 }
 
 fn wait_until_ready(containers: &Containers, release: &Release, pod: &str) {

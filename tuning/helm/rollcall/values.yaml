@@ -21,11 +21,13 @@ admissionPolicy:
   # Needs Kubernetes 1.30, and the cluster-wide permission to create a ValidatingAdmissionPolicy.
   enabled: false
 
-# Client protocols that need no access key. With an empty list, every client needs one.
-open: [bolt, nacos]
+# Client protocols that need no access key until one exists, such as [bolt, nacos]. With an empty list, every client needs one.
+# If it is not set, a new installation requires logins and creates the user `nacos`, and an upgrade keeps what is installed.
+open: null
 
-# A Secret of yours with the keys `cluster-secret` and `admin-token`. If it is empty, the chart generates one at the
-# installation. Set it if your tool only renders the chart, as Argo CD does: each rendering would generate other secrets.
+# A Secret of yours with the keys `cluster-secret`, `admin-token` and, unless `open` is set, `first-password`. If it is empty,
+# the chart generates one at the installation. Set it if your tool only renders the chart, as Argo CD does: each rendering
+# would generate other secrets.
 existingSecret: ""
 
 # The content of rollcall.toml. The variables that the chart sets take precedence.

@@ -1,6 +1,7 @@
 {{/* The template of the pods. */}}
 {{- define "rollcall.pod" -}}
 {{- $name := include "rollcall.name" . -}}
+{{- $access := include "rollcall.access" . | fromJson -}}
 metadata:
   labels:
     {{- include "rollcall.selector" . | nindent 4 }}
@@ -78,8 +79,11 @@ spec:
           "ROLLCALL__CLUSTER__SECRET_FILE" "/etc/rollcall/secrets/cluster-secret"
           "ROLLCALL__ADMIN__TOKEN_FILE" "/etc/rollcall/secrets/admin-token"
           "ROLLCALL__ADMIN__HOST_NAMES" (include "rollcall.hostNames" .)
-          "ROLLCALL__ACCESS__OPEN" (join "," .Values.open)
+          "ROLLCALL__ACCESS__OPEN" $access.open
         }}
+        {{- if $access.firstUser }}
+        {{- $_ := set $variables "ROLLCALL__ACCESS__FIRST_PASSWORD_FILE" (include "rollcall.passwordFile" .) }}
+        {{- end }}
         {{- range $key, $value := .Values.env }}
         {{- $_ := set $variables $key $value }}
         {{- end }}

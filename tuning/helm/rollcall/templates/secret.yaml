@@ -12,7 +12,11 @@ metadata:
     helm.sh/resource-policy: keep
 type: Opaque
 data:
-  {{- range list "cluster-secret" "admin-token" }}
+  {{- $keys := list "cluster-secret" "admin-token" }}
+  {{- if or (include "rollcall.access" . | fromJson).firstUser (hasKey $stored "first-password") }}
+  {{- $keys = append $keys "first-password" }}
+  {{- end }}
+  {{- range $keys }}
   {{ . }}: {{ get $stored . | default (randAlphaNum 48 | b64enc) | quote }}
   {{- end }}
 {{- end }}
