@@ -47,4 +47,10 @@ fn serves_and_keeps_its_lists(run: fn(&Image) -> Container<'_>, runtime: &str) {
     let mut subscriber = RawClient::connect(at(9600));
     subscriber.register_ok(&Registration::new("service", "subscriber").subscribe("global"));
     subscriber.list_of(&["10.0.0.7:80"]);
+
+    for line in ["add-key orders --anyway", "list"] {
+        let ran = image.try_podman(&format!("exec rollcall /usr/bin/rollcall access {line}"));
+        assert!(ran.expect("a command in the container is an administrator").contains("orders"));
+    }
+    assert_eq!(http::anonymous(at(9615), "GET", "/api/operators").status, 401);
 }

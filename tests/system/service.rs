@@ -60,6 +60,28 @@ fn the_unit_serves_once_started_restarts_after_a_kill_and_stops_gracefully() {
 }
 
 #[test]
+fn only_root_and_the_service_find_the_local_token() {
+    let host = SystemdHost::boot();
+    let variables = "ROLLCALL__ACCESS__FIRST_PASSWORD=the-first-password\n";
+    host.write("/etc/rollcall/environment", variables);
+    let list = |user: u32| host.shell(&format!("setpriv --reuid {user} /opt/rollcall access list"));
+
+    host.systemctl("start rollcall").expect("it starts");
+
+    assert!(list(0).expect("root may read the token").contains("nacos"));
+    assert!(list(65534).expect_err("another user may not").contains("sudo"));
+
+    // As for an instance of the template, only the process shows where this directory is.
+    let moved = "[Service]\nStateDirectory=\nStateDirectory=rollcall-nodes/a\n";
+    host.write("/etc/systemd/system/rollcall.service.d/moved.conf", moved);
+    let directory = "ROLLCALL__NODE__DATA_DIR=/var/lib/rollcall-nodes/a\n";
+    host.write("/etc/rollcall/environment", &format!("{variables}{directory}"));
+    host.systemctl("daemon-reload").expect("systemd reloads");
+    host.systemctl("restart rollcall").expect("it starts");
+    assert!(list(0).expect("root may inspect the process").contains("nacos"));
+}
+
+#[test]
 fn the_unit_loads_root_only_tls_files_as_credentials() {
     let certificates = Certificates::new();
     let host = SystemdHost::boot();

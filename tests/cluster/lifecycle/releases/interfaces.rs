@@ -133,7 +133,13 @@ fn both_ends_of_every_recorded_range_are_accepted() {
 fn the_example_and_the_profiles_of_every_release_are_valid() {
     for release in releases_with("configs") {
         for file in entries(&release.join("configs")) {
-            stdout(rollcall(["check-config", "--config"]).arg(file));
+            let mut command = rollcall(["check-config", "--config"]);
+            command.arg(&file);
+            // A release without this key let everybody use an exposed Bolt port.
+            if !read(&release.join("settings.txt")).contains("ROLLCALL__ACCESS__OPEN") {
+                command.args(["--open", "bolt"]);
+            }
+            stdout(&mut command);
         }
     }
 }
