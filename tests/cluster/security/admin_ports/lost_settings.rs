@@ -55,12 +55,14 @@ fn a_node_of_a_cluster_serves_nobody_until_it_has_the_keys_again() {
     let alone = Rollcall::start_unjoined_on(options, &cluster.data_dir(0));
 
     let status = || http::anonymous(alone.addresses.session, "GET", SERVICE).status;
+    let is_serving = || !alone.logged("ready").is_empty();
     // A node with its settings would serve its saved data after 12 s. The line comes every 2 s.
     cpu::release();
     eventually("the node has waited or serves", || {
         let lines = alone.log();
-        lines.iter().filter(|it| it.contains("still waiting")).count() > 8 || status() != 503
+        lines.iter().filter(|it| it.contains("still waiting")).count() > 8 || is_serving()
     });
+    assert!(!is_serving());
     assert_eq!(status(), 503);
     restart_all(&mut nodes);
     eventually("the node serves clients", || status() != 503);
