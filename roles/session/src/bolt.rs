@@ -268,7 +268,7 @@ impl ClientHandler {
             let is_forwarded = self.forwarded.contains(&connect_id);
             let is_allowed = peer
                 .filter(|it| !(is_forwarded && it.is_loopback()))
-                .is_some_and(|peer| self.cancel_policy.allows(peer));
+                .is_some_and(|peer| self.cancel_policy.allows(peer, self.permissions.is_open()));
             let should_log = || self.should_log(peer?, "", "cancel");
             CancelPolicy::log_request(peer, connections, is_allowed, should_log);
             if !is_allowed {

@@ -104,6 +104,10 @@ fn every_recorded_setting_takes_effect_from_the_file_its_variable_and_its_flag()
         }
 
         for command in &mut commands {
+            // A release without this key let everybody use an exposed Bolt port.
+            if !recorded.contains("ROLLCALL__ACCESS__OPEN") {
+                command.args(["--open", "bolt"]);
+            }
             let printed = stdout(command.current_dir(folder.path()));
 
             for setting in &settings {
@@ -129,7 +133,13 @@ fn both_ends_of_every_recorded_range_are_accepted() {
 fn the_example_and_the_profiles_of_every_release_are_valid() {
     for release in releases_with("configs") {
         for file in entries(&release.join("configs")) {
-            stdout(rollcall(["check-config", "--config"]).arg(file));
+            let mut command = rollcall(["check-config", "--config"]);
+            command.arg(&file);
+            // A release without this key let everybody use an exposed Bolt port.
+            if !read(&release.join("settings.txt")).contains("ROLLCALL__ACCESS__OPEN") {
+                command.args(["--open", "bolt"]);
+            }
+            stdout(&mut command);
         }
     }
 }
