@@ -176,28 +176,22 @@ fn run_client_command(flags: Flags, subcommand: ClientCommand) -> Result<(), Err
 
 fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<Output, Error> {
     Ok(match subcommand {
-        AccessCommand::AddKey {
-            name, permissions, password_file, dry_run: true, admin, ..
-        } => open(flags, admin)?.preview_add_key(&name, &permissions, password_file.as_deref())?,
-        AccessCommand::AddKey { name, permissions, password_file, anyway, admin, .. } => {
-            match password_file {
-                Some(file) => {
-                    open(flags, admin)?.add_key_with_password(&name, &permissions, anyway, &file)?
-                }
-                None => open(flags, admin)?.add_key(&name, &permissions, anyway)?,
-            }
+        AccessCommand::AddKey { name, permissions, password_file, change } => {
+            let client = open(flags, change.admin.clone())?;
+            client.add_key(&name, &permissions, password_file.as_deref(), &change)?
         }
-        AccessCommand::RotateKey { name, overlap, password_file, admin } => {
-            open(flags, admin)?.rotate_key(&name, overlap, password_file.as_deref())?
+        AccessCommand::RotateKey { name, overlap, password_file, dry_run, admin } => {
+            open(flags, admin)?.rotate_key(&name, overlap, password_file.as_deref(), dry_run)?
         }
         AccessCommand::AcceptNacosTokens { key_file, until, admin } => {
             open(flags, admin)?.accept_nacos_tokens(&key_file, until)?
         }
-        AccessCommand::RefuseNacosTokens { admin } => open(flags, admin)?.refuse_nacos_tokens()?,
-        AccessCommand::RemoveKey { name, dry_run: true, admin } => {
-            open(flags, admin)?.preview_remove_key(&name)?
+        AccessCommand::RefuseNacosTokens { dry_run, admin } => {
+            open(flags, admin)?.refuse_nacos_tokens(dry_run)?
         }
-        AccessCommand::RemoveKey { name, admin, .. } => open(flags, admin)?.remove_key(&name)?,
+        AccessCommand::RemoveKey { name, change } => {
+            open(flags, change.admin.clone())?.remove_key(&name, &change)?
+        }
         AccessCommand::List { admin, .. } => open(flags, admin)?.keys()?,
         AccessCommand::ListRoles { admin } => open(flags, admin)?.roles()?,
         AccessCommand::Users(command) => {

@@ -41,7 +41,7 @@ use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_io::http::HttpRequest;
-use rollcall_meta_core::auth::{AdminRole, is_access_id};
+use rollcall_meta_core::auth::{AdminRole, closed, is_access_id};
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::config_store::ConfigAuthor;
 use rollcall_protocol::model::names::{DataInfoId, Name};
@@ -110,10 +110,11 @@ impl ApiCall {
         &self.request.head.headers
     }
 
-    /// Checks that the caller may set this value. Access keys and remote data centers are stored as
-    /// values, and need the same role as `/api/access` and `/api/centers`.
+    /// Checks that the caller may set this value. Access keys, the record that keeps the registry closed
+    /// and remote data centers are stored as values, and need the same role as `/api/access` and `/api/centers`.
     fn check_may_set(&self, id: &DataInfoId) -> Result<(), ApiError> {
-        let is_reserved = is_access_id(id) || Center::is_center_id(id);
+        let is_reserved =
+            is_access_id(id) || *id == closed::record_id() || Center::is_center_id(id);
         if is_reserved && self.admin_role < AdminRole::Administer {
             Err(permission_denied(AdminRole::Administer))
         } else {

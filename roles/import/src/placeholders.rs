@@ -17,6 +17,7 @@ use rollcall_base::output::{report, warn};
 use rollcall_core::limits;
 use rollcall_core::migration::mirror::{ListedInstance, Mirror, MoveProgress, PlaceholderLease};
 use rollcall_io::clock::Clock;
+use rollcall_meta_core::auth::closed;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::Instance;
 use rollcall_protocol::nacos::placeholder::KEY;
@@ -178,12 +179,15 @@ impl PlaceholderKeeper {
     /// Sends as many leases as a round has time for, and returns their number.
     fn send_first(&mut self, job: &ImportJob<'_>, leases: &[PlaceholderLease]) -> Fallible<usize> {
         // The key may have been removed or replaced. A new one needs time to reach all nodes.
-        if std::mem::take(self.is_credential_refused.get_mut())
-            && self.credential_at.elapsed() >= limits::IMPORT_SHORT_TIMEOUT
-        {
+        let was_refused = std::mem::take(self.is_credential_refused.get_mut());
+        if was_refused && self.credential_at.elapsed() >= limits::IMPORT_SHORT_TIMEOUT {
             self.credential = None;
         }
-        if self.credential.is_none() && !leases.is_empty() && !job.target.keys()?.is_empty() {
+        let is_closed = || -> Fallible<bool> {
+            Ok(!job.target.keys()?.is_empty()
+                || was_refused && job.target.values()?.contains_key(&closed::record_id()))
+        };
+        if self.credential.is_none() && !leases.is_empty() && is_closed()? {
             let key =
                 job.target.post(&format!("/api/access/add?name={KEY}&publish=*"), &Value::Null)?;
             let key: KeyDescription = decode(&key)?;

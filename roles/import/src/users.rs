@@ -174,8 +174,6 @@ fn import_path(job: &ImportJob<'_>) -> String {
 /// Removes the keys of the users that Nacos has dropped.
 fn remove_dropped(job: &ImportJob<'_>, tables: &UserTables, keys: &Keys<'_>) -> Fallible {
     let users = &tables.users;
-    // Removing the last key would open the registry.
-    let has_survivor = keys.keys().any(|&name| users.contains_key(name));
     for (&name, key) in keys.iter().filter(|(name, _)| !users.contains_key(**name)) {
         let imported = key.credentials.as_ref().filter(|it| it.imported);
         let Some(credentials) = imported.filter(|_| job.mark(User, name) == own_mark(job)) else {
@@ -183,10 +181,14 @@ fn remove_dropped(job: &ImportJob<'_>, tables: &UserTables, keys: &Keys<'_>) -> 
         };
         if key.shared_with_nacos {
             unshare_first_user(job, name)?;
-        } else if has_survivor && !credentials.changed_since_import {
-            job.change(&format!("/api/access/remove?name={}", escaped(name)), &Value::Null)?;
-            job.set_mark(User, name, None);
-            job.tally.record(User, name, CopyOutcome::Deleted);
+        } else if !credentials.changed_since_import {
+            let path =
+                format!("/api/access/remove?name={}&anyway={}", escaped(name), job.args.anyway);
+            let result = job.change(&path, &Value::Null).map(|()| {
+                job.set_mark(User, name, None);
+                CopyOutcome::Deleted
+            });
+            job.tally.record(User, name, CopyOutcome::of(result)?);
         }
     }
     Ok(())

@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_admin::AdminNode;
+use rollcall_admin::operations::access::temporary_key;
 use rollcall_admin::operations::settings;
 use rollcall_base::auth::keys;
 use rollcall_base::auth::passwords::hash_password;
 use rollcall_base::config::{Config, LOGIN_ADVICE};
 use rollcall_core::gateway::stored::WriteStep;
 use rollcall_io::executor::rt;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, first_user, password_salt};
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, closed, first_user, password_salt};
 use rollcall_meta_core::{MetaCommand, MetaState};
 use rollcall_raft::store::SettingsStore;
 
@@ -48,7 +49,7 @@ impl LoginSetup {
     /// The warning that clients need no login, although the environment asks for one.
     pub(crate) fn warning(&self, state: &MetaState) -> Option<String> {
         let switch = self.switch.as_ref()?;
-        if !self.requires_keys && !AccessKey::any_exists(state) {
+        if !self.requires_keys && !closed::is_closed(state) {
             return Some(format!(
                 "{switch} asks for logins, but the client ports are open: anyone who can reach them can read and change config \
                  entries and services; {LOGIN_ADVICE}"
@@ -64,6 +65,8 @@ impl LoginSetup {
 
     /// Creates the first user of a cluster, and logs the warning. Call it once the node has joined.
     pub(crate) async fn complete(&self, node: &dyn AdminNode) {
+        // This node may have stopped in the middle of a restore.
+        temporary_key::remove(node).await;
         let pending = self.pending.borrow().clone();
         if let Some(config) = pending {
             let mut last_error = String::new();
@@ -82,12 +85,18 @@ impl LoginSetup {
     }
 }
 
-/// Adds the first user to the settings of a standalone node, if it is due.
+/// Adds the first user to the settings of a standalone node, if it is due. It also removes the temporary key
+/// of a restore during which the node has stopped.
 pub(crate) fn create_standalone(
     config: &Config,
     store: &mut SettingsStore,
     state: &mut MetaState,
 ) -> Result<(), String> {
+    if let Some(removal) = temporary_key::removal(state) {
+        for command in closed::missing_record(state).into_iter().chain([removal]) {
+            commit(&command, store, state)?;
+        }
+    }
     let is_created = is_due(config, state);
     if is_created {
         commit(&command(config)?, store, state)?;

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_admin::operations::access::temporary_key;
 use rollcall_admin::{self as admin, AdminServer, Role, console};
 use rollcall_base::config::Config;
 use rollcall_base::config_store::feed::ConfigStoreFeed;
@@ -112,6 +113,7 @@ pub(crate) async fn serve(
     };
     if can_serve {
         gates.open();
+        rt::spawn(temporary_key::watch(Rc::clone(&control) as _));
         for center in config.cluster.data_centers.0 {
             rt::spawn(admin::configure_center(Rc::clone(&control) as _, center));
         }

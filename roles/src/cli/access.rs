@@ -1,4 +1,4 @@
-//! The `rollcall access` commands that send a secret, and the dry runs. A secret is read from a file,
+//! The `rollcall access` commands that change keys. A secret is read from a file,
 //! so that it appears in no process list.
 
 mod users;
@@ -14,8 +14,8 @@ use rollcall_base::output::{Output, warn};
 use rollcall_protocol::encoding::saved_text;
 use serde_json::json;
 
-use crate::cli::admin_commands::{add_key_path, escaped, key_lines};
-use crate::cli::args::{KeyPermissions, PeriodEnd};
+use crate::cli::admin_commands::escaped;
+use crate::cli::args::{ChangeArgs, KeyPermissions, PeriodEnd};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 
@@ -23,22 +23,40 @@ use crate::cli::error::Error;
 const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;
 
 impl CommandClient {
-    /// Names the clients that `add-key` would cut off.
-    pub fn preview_add_key(
+    /// Adds or changes an access key, with the password in a file or with a generated secret.
+    pub fn add_key(
         &self,
         name: &str,
         permissions: &KeyPermissions,
         file: Option<&Path>,
+        change: &ChangeArgs,
     ) -> Result<Output, Error> {
-        let body = file.map(password_body).transpose()?;
+        let body = file.map(password_body).transpose()?.unwrap_or_default();
         self.check_permissions(permissions)?;
-        let path = add_key_path(name, permissions, true).replacen('?', "/preview?", 1);
-        self.preview_key(&path, &body.unwrap_or_default())
+        let (anyway, permissions) = (change.anyway, permission_query(permissions));
+        let query = format!("name={}{permissions}&anyway={anyway}", escaped(name));
+        if change.dry_run {
+            return self.preview_key(&format!("/api/access/add/preview?{query}"), &body);
+        }
+        let data = self.post_for_data(&format!("/api/access/add?{query}"), &body)?;
+        if file.is_some() {
+            return Ok(Output::lines(key_lines(name, None)));
+        }
+        let added: KeyDescription = self.data(data)?;
+        if added.secret_key.is_none() && !added.credentials.is_some_and(|it| it.has_password) {
+            return Err(self.unexpected("missing field `secretKey`").into());
+        }
+        Ok(Output::lines(key_lines(name, added.secret_key)))
     }
 
-    /// Names the clients that `remove-key` would cut off.
-    pub fn preview_remove_key(&self, name: &str) -> Result<Output, Error> {
-        self.preview_key(&format!("/api/access/remove/preview?name={}", escaped(name)), "")
+    /// Revokes an access key.
+    pub fn remove_key(&self, name: &str, change: &ChangeArgs) -> Result<Output, Error> {
+        let query = format!("name={}&anyway={}", escaped(name), change.anyway);
+        if change.dry_run {
+            return self.preview_key(&format!("/api/access/remove/preview?{query}"), "");
+        }
+        self.post_for_data(&format!("/api/access/remove?{query}"), "")?;
+        Ok(Output::line(format!("Removed access key {name}")))
     }
 
     fn preview_key(&self, path: &str, body: &str) -> Result<Output, Error> {
@@ -50,32 +68,21 @@ impl CommandClient {
         Ok(Output::lines(preview.cut_offs.into_iter().chain([summary.to_owned()])))
     }
 
-    /// Adds an access key whose password is in a file, or gives it that password.
-    pub fn add_key_with_password(
-        &self,
-        name: &str,
-        permissions: &KeyPermissions,
-        anyway: bool,
-        file: &Path,
-    ) -> Result<Output, Error> {
-        let body = password_body(file)?;
-        self.check_permissions(permissions)?;
-        let path = add_key_path(name, permissions, anyway);
-        self.post_for_data(&path, &body)?;
-        Ok(Output::lines(key_lines(name, None)))
-    }
-
     /// Gives a key another secret, or the password in a file.
     pub fn rotate_key(
         &self,
         name: &str,
         overlap: PeriodEnd,
         file: Option<&Path>,
+        is_dry_run: bool,
     ) -> Result<Output, Error> {
-        let body = file.map(password_body).transpose()?;
-        let path = format!("/api/access/rotate?name={}&{}", escaped(name), overlap.parameter());
-        let rotated: KeyDescription =
-            self.data(self.post_for_data(&path, &body.unwrap_or_default())?)?;
+        let body = file.map(password_body).transpose()?.unwrap_or_default();
+        let query = format!("name={}&{}", escaped(name), overlap.parameter());
+        if is_dry_run {
+            return self.preview_key(&format!("/api/access/rotate/preview?{query}"), &body);
+        }
+        let path = format!("/api/access/rotate?{query}");
+        let rotated: KeyDescription = self.data(self.post_for_data(&path, &body)?)?;
         let overlap = match rotated.credentials.and_then(|it| it.overlap_until_ms) {
             Some(ms) => format!("overlap     until {}", utc(ms)),
             None => "overlap     none".to_owned(),
@@ -96,10 +103,34 @@ impl CommandClient {
     }
 
     /// Removes the signing key of Nacos.
-    pub fn refuse_nacos_tokens(&self) -> Result<Output, Error> {
+    pub fn refuse_nacos_tokens(&self, is_dry_run: bool) -> Result<Output, Error> {
+        if is_dry_run {
+            return self.preview_key("/api/access/nacos-tokens/refuse/preview", "");
+        }
         self.post_for_data("/api/access/nacos-tokens/refuse", "")?;
         Ok(Output::line("Nacos tokens are refused"))
     }
+}
+
+/// The parameters for the permissions that were given, each after a `&`.
+fn permission_query(permissions: &KeyPermissions) -> String {
+    let parameters = [
+        ("publish", permissions.publish.as_deref()),
+        ("subscribe", permissions.subscribe.as_deref()),
+        ("readConfig", permissions.read_config.as_deref()),
+        ("writeConfig", permissions.write_config.as_deref()),
+        ("proposeConfig", permissions.propose_config.as_deref()),
+        ("may", permissions.may.map(|it| it.as_str())),
+    ];
+    let given = parameters.into_iter();
+    given.filter_map(|(name, value)| Some(format!("&{name}={}", escaped(value?)))).collect()
+}
+
+/// Describes a key. One without a secret has a password.
+fn key_lines(name: &str, secret: Option<String>) -> [String; 2] {
+    let secret =
+        secret.map_or_else(|| "password    set".to_owned(), |it| format!("secret key  {it}"));
+    [format!("access key  {name}"), secret]
 }
 
 /// A JSON object with the password in a file. Warns of characters that may not be meant.

@@ -13,7 +13,7 @@ use rollcall_base::output::{Output, warn};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::cli::args::{KeyPermissions, TimeScale};
+use crate::cli::args::TimeScale;
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::status::{self, ClusterStatus};
@@ -158,28 +158,6 @@ impl CommandClient {
         }))
     }
 
-    /// Adds an access key with these permissions, and returns the text that shows its secret.
-    pub fn add_key(
-        &self,
-        name: &str,
-        permissions: &KeyPermissions,
-        anyway: bool,
-    ) -> Result<Output, StatusError> {
-        self.check_permissions(permissions)?;
-        let path = add_key_path(name, permissions, anyway);
-        let added: KeyDescription = self.data(self.post_for_data(&path, "")?)?;
-        if added.secret_key.is_none() && !added.credentials.is_some_and(|it| it.has_password) {
-            return Err(self.unexpected("missing field `secretKey`"));
-        }
-        Ok(Output::lines(key_lines(name, added.secret_key)))
-    }
-
-    /// Revokes an access key.
-    pub fn remove_key(&self, name: &str) -> Result<Output, StatusError> {
-        self.post_change(&format!("/api/access/remove?name={}", escaped(name)))?;
-        Ok(Output::line(format!("Removed access key {name}")))
-    }
-
     /// All access keys, as JSON.
     pub fn keys(&self) -> Result<Output, StatusError> {
         let json = self.request("GET", "/api/access", "")?;
@@ -258,38 +236,6 @@ impl CommandClient {
         let data = data.ok_or_else(|| self.unexpected("missing field `data`"))?;
         serde_json::from_value(data).map_err(|error| self.unexpected(&error.to_string()))
     }
-}
-
-/// The request that adds a key with these permissions.
-pub(super) fn add_key_path(name: &str, permissions: &KeyPermissions, anyway: bool) -> String {
-    format!(
-        "/api/access/add?name={}{}&anyway={anyway}",
-        escaped(name),
-        permission_query(permissions)
-    )
-}
-
-/// The parameters for these permissions, each after a `&`.
-pub(super) fn permission_query(permissions: &KeyPermissions) -> String {
-    let patterns = [
-        ("publish", &permissions.publish),
-        ("subscribe", &permissions.subscribe),
-        ("readConfig", &permissions.read_config),
-        ("writeConfig", &permissions.write_config),
-    ]
-    .map(|(parameter, list)| {
-        format!("&{parameter}={}", escaped(list.as_deref().unwrap_or_default()))
-    });
-    let propose = permissions.propose_config.as_deref();
-    let propose = propose.map_or_else(String::new, |it| format!("&proposeConfig={}", escaped(it)));
-    format!("{}{propose}&may={}", patterns.concat(), permissions.may.as_str())
-}
-
-/// Describes a key. One without a secret has a password.
-pub(super) fn key_lines(name: &str, secret: Option<String>) -> [String; 2] {
-    let secret =
-        secret.map_or_else(|| "password    set".to_owned(), |it| format!("secret key  {it}"));
-    [format!("access key  {name}"), secret]
 }
 
 #[cfg(test)]

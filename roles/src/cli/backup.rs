@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use rollcall_admin::api::backup::hides_hash;
+use rollcall_base::admin_api::backup::SkippedCredential;
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::output::{Output, warn};
 use rollcall_core::limits;
@@ -89,35 +90,31 @@ pub fn run_restore(client: &CommandClient, args: &RestoreArgs) -> Result<Output,
     let selected = selection::keys(args).map_err(Error::input)?;
     let file = read(&args.file, !args.without_configs)?;
     if selected.is_empty() && !args.dry_run {
-        return Ok(restore_file(client, file)?);
+        return Ok(restore_file(client, file, args)?);
     } else if selected.is_empty() {
         check_features(client, &file.settings)?;
         let entries = RestoredEntries::check(client, file.configs)?;
-        return Ok(preview::dry_run(client, Some(&file.settings), &entries)?);
+        return Ok(preview::dry_run(client, Some(&file.settings), &entries, args)?);
     }
     let records = selection::records(file.configs, &selected).map_err(StatusError::Explained)?;
     let entries = RestoredEntries::check(client, records)?;
     if args.dry_run {
-        return Ok(preview::dry_run(client, None, &entries)?);
+        return Ok(preview::dry_run(client, None, &entries, args)?);
     }
     Ok(Output::line(format!("Restored {}", entries.store(client)?)))
 }
 
-/// Restores a file, and returns the confirmation.
-pub fn restore(
-    client: &CommandClient,
-    path: &Path,
-    with_configs: bool,
-) -> Result<Output, StatusError> {
-    restore_file(client, read(path, with_configs)?)
-}
-
 /// The config entries come last, after the keys that protect them.
-fn restore_file(client: &CommandClient, file: BackupFile) -> Result<Output, StatusError> {
+fn restore_file(
+    client: &CommandClient,
+    file: BackupFile,
+    args: &RestoreArgs,
+) -> Result<Output, StatusError> {
     check_features(client, &file.settings)?;
     let entries = RestoredEntries::check(client, file.configs)?;
-    preview::warn_about_secrets(client, &file.settings)?;
-    let mut report = match restore_settings(client, &file.settings)? {
+    let query = RestoreQuery::new(&file.settings, args);
+    let skipped = preview::warn_about_secrets(client, &file.settings, &query)?;
+    let mut report = match restore_settings(client, &file.settings, &query, &skipped)? {
         1 => "Restored 1 setting".to_owned(),
         count => format!("Restored {count} settings"),
     };
@@ -161,8 +158,13 @@ fn parse(path: &Path) -> Result<BackupFile, String> {
     })
 }
 
-/// Returns the number of settings. They may be too large for one request, so they are sent in batches.
-fn restore_settings(client: &CommandClient, sections: &Sections) -> Result<usize, StatusError> {
+/// Returns the number of settings that were restored. They may be too large for one request, so they are sent in batches.
+fn restore_settings(
+    client: &CommandClient,
+    sections: &Sections,
+    query: &RestoreQuery,
+    skipped: &[SkippedCredential],
+) -> Result<usize, StatusError> {
     let total: usize = sections.values().map(Vec::len).sum();
     if total == 0 {
         // An empty backup is sent too: the result must not claim success for a node that would refuse it.
@@ -175,12 +177,21 @@ fn restore_settings(client: &CommandClient, sections: &Sections) -> Result<usize
         let batches = restore_batches(kind, settings).into_iter();
         batches.map(move |batch| (kind, batch))
     });
-    let (mut done, hides_hashes) = (0, hides_hashes(sections));
+    let skipped_keys = Vec::from_iter(skipped.iter().filter_map(|it| match it {
+        SkippedCredential::Key(name) => Some(name),
+        SkippedCredential::Secret(_) | SkippedCredential::Role(_) => None,
+    }));
+    let mut done = 0;
     let mut keys_left = sections.values().flatten().filter(|it| is_key(it)).count();
     for (kind, batch) in batches {
         keys_left -= batch.iter().filter(|it| is_key(it)).count();
-        let path = format!("{BACKUP}{}", query(keys_left > 0, hides_hashes));
-        let outcome = client.post_for_data(&path, &json!({ kind: batch }).to_string());
+        let mut body = json!({ kind: batch });
+        // A role can be in another request than its members.
+        if !skipped_keys.is_empty() && batch.iter().any(|it| is_key(it)) {
+            body["skippedKeys"] = json!(skipped_keys);
+        }
+        let outcome =
+            client.post_for_data(&query.append_to(BACKUP, keys_left > 0), &body.to_string());
         outcome.map_err(|error| match done {
             0 => error,
             _ => error.with_consequence(&format!(
@@ -189,16 +200,31 @@ fn restore_settings(client: &CommandClient, sections: &Sections) -> Result<usize
         })?;
         done += batch.len();
     }
-    Ok(total)
+    let whole = skipped.iter().filter(|it| !matches!(it, SkippedCredential::Secret(_)));
+    Ok(total.saturating_sub(whole.count()))
 }
 
-/// The query that tells the node what the other requests of a restore hold.
-fn query(has_more_keys: bool, hides_hashes: bool) -> &'static str {
-    match (has_more_keys, hides_hashes) {
-        (true, true) => "?moreKeys=true&hidesHashes=true",
-        (true, false) => "?moreKeys=true",
-        (false, true) => "?hidesHashes=true",
-        (false, false) => "",
+/// What a request of a restore tells the node about the whole restore.
+struct RestoreQuery {
+    hides_hashes: bool,
+    revive: bool,
+    anyway: bool,
+}
+
+impl RestoreQuery {
+    fn new(sections: &Sections, args: &RestoreArgs) -> Self {
+        Self { hides_hashes: hides_hashes(sections), revive: args.revive, anyway: args.anyway }
+    }
+
+    fn append_to(&self, path: &str, has_more_keys: bool) -> String {
+        let flags = [
+            ("moreKeys=true", has_more_keys),
+            ("hidesHashes=true", self.hides_hashes),
+            ("revive=true", self.revive),
+            ("anyway=true", self.anyway),
+        ];
+        let set = Vec::from_iter(flags.iter().filter(|(_, is_set)| *is_set).map(|(it, _)| *it));
+        if set.is_empty() { path.to_owned() } else { format!("{path}?{}", set.join("&")) }
     }
 }
 

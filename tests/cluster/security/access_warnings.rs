@@ -2,7 +2,6 @@
 
 use rollcall_tests::access::run_access;
 use rollcall_tests::{Cli, Rollcall, eventually, http};
-use serde_json::json;
 
 /// The standard error of a `rollcall access` command that succeeds.
 fn warnings(node: &Rollcall, line: &str) -> String {
@@ -23,7 +22,7 @@ fn a_command_warns_exactly_when_it_widens_or_narrows_access() {
         ("add-key orders --may read", "key orders now has the admin role read"),
         ("add-key anonymous --subscribe *", "even without a key, may subscribe to *"),
         ("remove-key anonymous", ""),
-        ("remove-key orders", "the registry is open"),
+        ("remove-key orders", "the registry stays closed"),
     ] {
         let printed = warnings(&node, line);
 
@@ -37,24 +36,12 @@ fn a_command_warns_exactly_when_it_widens_or_narrows_access() {
     let page = http::get(node.addresses.meta, "/console/operators").body;
     assert!(
         page.contains("Warning: the last access key is gone")
-            && page.contains("The registry is open"),
+            && !page.contains("The registry is open"),
         "{page}"
     );
     eventually("the warning is logged", || {
         node.log().iter().any(|line| line.contains("the last access key is gone"))
     });
-}
-
-#[test]
-fn removing_the_last_key_as_a_stored_value_warns_too() {
-    let node = Rollcall::start(1);
-    warnings(&node, "add-key orders");
-    let key = json!({"dataId": "orders", "instanceId": "DEFAULT_INSTANCE_ID", "group": "ACCESS_KEY", "version": i64::MAX});
-
-    let reply = http::post(node.addresses.meta, "/persistentData/remove", &key.to_string()).json();
-
-    let warning = reply["warnings"][0].as_str().unwrap_or_default();
-    assert!(warning.contains("the registry is open"), "{reply}");
 }
 
 #[test]
@@ -67,13 +54,14 @@ fn a_restore_warns_about_what_it_brings_back_and_only_about_that() {
         .expect("a writable file");
     warnings(&node, "remove-key orders");
     let restore = |node: &Rollcall| {
-        let restore = Cli::line("restore").arg(backup.path());
+        let restore = Cli::line("restore --revive").arg(backup.path());
         let output = restore.at(node.addresses.meta).output();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stderr).expect("text")
     };
 
-    let dry_run = Cli::line("restore --dry-run").arg(backup.path()).at(node.addresses.meta).ok();
+    let dry_run =
+        Cli::line("restore --revive --dry-run").arg(backup.path()).at(node.addresses.meta).ok();
     assert!(dry_run.contains("access key  orders") && !dry_run.contains("billing"), "{dry_run}");
     assert_eq!(
         restore(&node),

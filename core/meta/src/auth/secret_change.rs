@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use super::imported_password::ImportedPassword;
 use super::provisional::is_password_id;
-use super::{AccessKey, KeySecret};
+use super::{AccessKey, KeySecret, first_user};
 
 /// One effect of a restore on the secrets of an existing key. Its text completes "the restore …".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +51,17 @@ impl SecretChange {
     }
 }
 
+impl AccessKey {
+    /// Whether `saved` is an earlier state of this key, whose secret or password has been replaced since.
+    /// Setting the same password again counts, because that has ended its tokens.
+    pub fn has_replaced_secret_of(&self, saved: &Self) -> bool {
+        let is_replaced = |secret: KeySecret| has_replaced(self, saved, &secret);
+        self.has_generation(saved.generation())
+            && !saved.lacks_hash()
+            && saved.secrets(0).next().is_some_and(is_replaced)
+    }
+}
+
 /// Whether `secrets` accept the same secret or password for at least as long.
 fn outlasts(secrets: &[KeySecret], secret: &KeySecret) -> bool {
     secrets.iter().any(|it| {
@@ -64,16 +76,26 @@ fn outlasts(secrets: &[KeySecret], secret: &KeySecret) -> bool {
 /// Whether `existing` had this secret before its current one. A backup may also be newer than the key.
 fn has_replaced(existing: &AccessKey, restored: &AccessKey, secret: &KeySecret) -> bool {
     let born_ms = secret.born_ms;
-    if existing.created_ms.is_none() || born_ms == existing.born_ms {
+    if born_ms == existing.born_ms {
+        // An import replaces the hash, and nothing else.
+        return existing.imported_password == Some(ImportedPassword::Replaced)
+            && !existing.lacks_hash()
+            && existing.password_hash != secret.password_hash;
+    }
+    if existing.created_ms.is_none() {
         return false;
     }
     // The generations are the first secret and the ids of all later passwords.
     if existing.has_generation(born_ms) || existing.has_secret(born_ms, 0) {
         return true;
     }
-    !is_password_id(born_ms)
-        && (born_ms < existing.born_ms
-            || is_password_id(existing.born_ms) && !restored.has_secret(existing.born_ms, 0))
+    if is_password_id(born_ms) {
+        // A full list may have lost the id.
+        return !existing.has_room_for_alias();
+    }
+    born_ms < existing.born_ms
+        || is_password_id(existing.born_ms) && !restored.has_secret(existing.born_ms, 0)
+        || first_user::is_shared(restored) && !first_user::is_shared(existing)
 }
 
 impl fmt::Display for SecretChange {

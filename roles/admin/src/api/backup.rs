@@ -1,20 +1,23 @@
 //! Backup and restore of the operator settings and the config entries as one JSON document.
 
 mod bindings;
+mod ended;
 mod logins;
 pub mod preview;
 mod retained;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use rollcall_base::admin_api::backup::{RetainedCredential, StoredValue, StoredValueList};
+use rollcall_base::admin_api::backup::{
+    RetainedCredential, SkippedCredential, StoredValue, StoredValueList,
+};
 use rollcall_base::admin_api::envelope::Envelope;
-use rollcall_base::http::reply::{self, ApiError};
+use rollcall_base::http::reply::{self, ApiError, ChangeResult};
 use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
-use rollcall_meta_core::auth::{AccessKey, AccessRole, AdminRole, public_value};
+use rollcall_meta_core::auth::{AccessKey, AccessRole, AdminRole, closed, public_value};
 use rollcall_meta_core::cluster_settings::is_record;
 use rollcall_meta_core::config_store::{ConfigCommand, ConfigStore, ConfigWrite};
 use rollcall_meta_core::features::StoredFeature;
@@ -23,11 +26,12 @@ use rollcall_meta_core::{MetaCommand, MetaState, OffApp, OffClient, Switch, repl
 use rollcall_protocol::model::names::DataInfoId;
 use serde::{Deserialize, Serialize};
 
-use super::{ApiCall, chunked, keys, meta, openness};
+use super::{ApiCall, chunked, meta, openness};
 use crate::auth::audit::with_detail;
 use crate::config_store::import::audit_detail;
 use crate::config_store::record::{self, ConfigRecord};
-use crate::node::{AdminNode, check_supported};
+use crate::node::{AdminNode, check_supported, split_refusal};
+use crate::operations::access::{AccessError, AccessWriter, ChangeOptions, temporary_key};
 use crate::operations::config_checks::warnings;
 use crate::operations::settings;
 
@@ -38,6 +42,8 @@ struct Backup {
     values: Option<Vec<BackupValue>>,
     /// The data id, instance id and group of each value to remove. Only `import-nacos` sends any.
     removed_values: Vec<[String; 3]>,
+    /// The keys that the other requests of the restore skip.
+    skipped_keys: BTreeSet<String>,
     clients_off: Option<Vec<DisabledClient>>,
     configs: Vec<ConfigRecord>,
     /// The sections that the backup's author could not read.
@@ -58,6 +64,22 @@ impl Backup {
         });
         keys.collect()
     }
+
+    /// Takes out what was ended after the backup and returns it, unless the request has `revive`.
+    fn skip_ended(
+        &mut self,
+        state: &MetaState,
+        call: &ApiCall,
+    ) -> Result<Vec<SkippedCredential>, ApiError> {
+        let revives = call.params.boolean("revive")?.unwrap_or_default();
+        let Some(values) = &mut self.values else {
+            return Ok(Vec::new());
+        };
+        // An earlier release includes the temporary key in a backup.
+        values.retain(|it| !temporary_key::is_stored_in(&it.id(), &it.data));
+        let skipped_keys = std::mem::take(&mut self.skipped_keys);
+        Ok(if revives { Vec::new() } else { ended::skip(state, values, skipped_keys) })
+    }
 }
 
 /// A value to restore. Unlike a [`StoredValue`] in a response, it must have no unknown field.
@@ -73,6 +95,12 @@ struct BackupValue {
     version: i64,
     #[serde(default)]
     roles: Vec<String>,
+}
+
+impl BackupValue {
+    fn id(&self) -> DataInfoId {
+        DataInfoId::new(&self.data_id, &self.instance_id, &self.group)
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -162,6 +190,7 @@ fn stored_values(meta: &MetaState) -> Vec<(DataInfoId, Arc<str>)> {
     let all = meta.all_provided().filter(|(id, _)| !is_record(id));
     let mut values: Vec<_> =
         all.filter_map(|(id, provided)| Some((id.clone(), provided.value.clone()?))).collect();
+    values.retain(|(id, value)| !temporary_key::is_stored_in(id, value));
     let (switches, replicas) = (Switch::ALL.map(Switch::data_info_id), replicas_id());
     values.sort_by_key(|(id, _)| {
         (switches.contains(id) || *id == replicas, is_override_id(id), !AccessRole::is_role_id(id))
@@ -177,39 +206,60 @@ fn disabled_clients(meta: &MetaState) -> Vec<OffApp> {
     addresses.chain(apps).collect()
 }
 
-/// `POST /api/operators`: restores a full or partial backup. Settings that it omits are unchanged.
+/// `POST /api/operators?revive=&anyway=`: restores a full or partial backup. Settings that it omits are unchanged.
 pub(crate) async fn restore(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
-    let backup = parse(call)?;
+    let result = try_restore(node, call).await;
+    let outcome = result.as_ref().map(|it| it.extensions().get::<ChangeResult>());
+    if !matches!(outcome, Ok(Some(ChangeResult::Applied(_)))) {
+        temporary_key::remove(node).await;
+    }
+    result
+}
+
+async fn try_restore(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let mut backup = parse(call)?;
     let entries = record::to_entries(&backup.configs, node.wall_ms());
     let entries = entries.map_err(|why| ApiError::Invalid { why })?;
     let detail = (!entries.is_empty()).then(|| audit_detail(&entries));
+    // The entries come last, after the keys that protect them and the end of the temporary key.
+    let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default() && entries.is_empty();
+    let options = ChangeOptions { is_dry_run: false, anyway: openness::is_confirmed(call)? };
     // Values that this node has already are skipped.
-    settings::require_current(node).await?;
+    let mut writer = AccessWriter::begin(node, &call.access, options).await?;
+    let skipped = backup.skip_ended(&node.meta(), call)?;
     let saved_keys = backup.is_whole().then(|| backup.keys());
-    // The entries come last, after the keys that protect them.
-    let mut commands = commands(node, call, backup)?;
+    let commands = commands(node, call, backup)?;
     // Nothing is restored if a part of the request cannot be.
     let of_entries = entries.iter().filter_map(|it| StoredFeature::of_layout(it.layout()));
     let features = commands.iter().filter_map(StoredFeature::of_command).chain(of_entries.take(1));
     check_supported(node, features)
         .map_err(|older| ApiError::Conflict { why: older.to_string() })?;
-    let mut effects = side_effects(&node.meta(), &commands, call.access.requires_keys);
+    let mut notes = Vec::new();
     if let Some(keys) = saved_keys {
-        let retained = retained::find(&node.meta(), &keys, &commands, node.wall_ms());
-        effects.splice(..0, RetainedCredential::warning(&retained));
+        let retained = retained::find(&node.meta(), &keys, &skipped, &commands, node.wall_ms());
+        notes.extend(RetainedCredential::warning(&retained));
     }
-    let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default();
-    keys::close_after_last_key(node, &call.access, &mut commands, has_more_keys);
-    logins::link(node, &call.access, &mut commands).await;
-    let effects = [effects, warnings::without_syntax(node, &entries, &|_| true)].concat();
-    let puts = ConfigCommand::put_all(entries, true);
-    let write = |put| ConfigWrite::new(put, call.author(Protocol::Admin.as_str()), node.wall_ms());
-    let writes = puts.into_iter().map(write).collect();
-    let response =
-        openness::apply_with_effects(node, &call.access, commands, None, effects, writes).await?;
+    notes.extend(SkippedCredential::warning(&skipped));
+    notes.extend(side_effects(&node.meta(), &commands, call.access.requires_keys));
+    notes.extend(warnings::without_syntax(node, &entries, &|_| true));
+    let stored = async {
+        let commands = logins::link(node, &call.access, commands, has_more_keys, false).await?;
+        writer.commit_once(commands).await?;
+        for put in ConfigCommand::put_all(entries, true) {
+            let write =
+                ConfigWrite::new(put, call.author(Protocol::Admin.as_str()), node.wall_ms());
+            let written = split_refusal(node.write_config(write).await)?;
+            written.map_err(|refusal| AccessError::Refused(refusal.to_string()))?;
+        }
+        Ok(())
+    };
+    let response = match stored.await {
+        Ok(()) => openness::report(writer.finish(notes), options, None),
+        Err(error) => openness::fail_midway(error, &writer.finish(Vec::new()))?,
+    };
     Ok(match detail {
         Some(detail) => with_detail(response, detail),
         None => response,
@@ -229,17 +279,20 @@ fn parse(call: &ApiCall) -> Result<Backup, ApiError> {
 
 /// What restoring does to settings and clients that exist. Changes of single keys are reported separately.
 fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool) -> Vec<String> {
-    let (mut effects, mut has_keys) = (Vec::new(), false);
+    let (mut effects, mut closes) = (Vec::new(), false);
     for command in commands {
         match command {
             MetaCommand::Put { data_info_id, value, .. } if AccessKey::is_key_id(data_info_id) => {
-                has_keys = true;
+                closes = true;
                 let key = AccessKey::from_stored(data_info_id, value);
                 effects.extend(
                     key.and_then(|it| password_warning(state, data_info_id.data_id(), &it)),
                 );
             }
             MetaCommand::Put { data_info_id, .. } if AccessRole::is_role_id(data_info_id) => {}
+            MetaCommand::Put { data_info_id, .. } if *data_info_id == closed::record_id() => {
+                closes = true;
+            }
             MetaCommand::SetSwitch { switch, on, .. } => {
                 effects.push(format!("the switch {} is now {on}", switch.data_info_id().data_id()));
             }
@@ -255,7 +308,7 @@ fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool
             _ => {}
         }
     }
-    if has_keys && !requires_keys && !AccessKey::any_exists(state) {
+    if closes && !requires_keys && !closed::is_closed(state) {
         effects.push(
             "the registry had no access keys, and clients now need one unless the key anonymous admits them; the keys \
              have their previous secrets only if the cluster's name and secret, or access.root, are the same"
@@ -284,6 +337,23 @@ pub fn hides_hash(group: &str, data: &str) -> bool {
     key.is_some_and(|it| it.lacks_any_hash())
 }
 
+/// What to store for a value of a backup. See [`AccessKey::restored_over`].
+fn restored_value(
+    node: &dyn AdminNode,
+    id: &DataInfoId,
+    value: String,
+    hides_hashes: bool,
+) -> String {
+    let Some(key) = AccessKey::from_stored(id, &value) else {
+        return value;
+    };
+    let merged = AccessKey::find(&node.meta(), id.data_id()).map(|existing| match hides_hashes {
+        true => key.clone().restored_without_hashes_over(&existing, node.wall_ms()),
+        false => key.clone().restored_over(&existing, node.wall_ms()),
+    });
+    merged.filter(|it| *it != key).map_or(value, |it| it.value().to_string())
+}
+
 /// The commands that bring the node's settings in line with `backup`.
 fn commands(
     node: &dyn AdminNode,
@@ -296,9 +366,9 @@ fn commands(
     let (state, mut commands) = (node.meta(), Vec::new());
     let mut other_holders = BTreeMap::new();
     for mut value in backup.values.unwrap_or_default() {
-        let id = DataInfoId::new(&value.data_id, &value.instance_id, &value.group);
+        let id = value.id();
         let saved = AccessKey::from_stored(&id, &value.data);
-        value.data = keys::restored_value(node, &id, value.data, hides_hashes);
+        value.data = restored_value(node, &id, value.data, hides_hashes);
         if saved.is_some_and(|saved| bindings::changes_holder(&state, &id, &saved, &value.data)) {
             other_holders.insert(value.data_id, value.roles);
         }
@@ -312,6 +382,9 @@ fn commands(
         let version = meta::clock_version(node).max(min_version).max(value.version);
         commands.push(meta::put_command(id, version, value.data.into())?);
     }
+    // Ahead of the keys, this record would lock out their clients.
+    let record_id = closed::record_id();
+    commands.sort_by_key(|it| it.value_id() == Some(&record_id));
     let unbindings = bindings::unbind(&state, &other_holders, &commands);
     commands.splice(..0, unbindings);
     for [data_id, instance_id, group] in &backup.removed_values {

@@ -8,7 +8,7 @@ use rollcall_base::http::params::{self, Params};
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::address_lists::AddressList;
-use rollcall_meta_core::auth::public_value;
+use rollcall_meta_core::auth::{is_access_id, public_value};
 use rollcall_meta_core::cluster_settings::is_record;
 use rollcall_meta_core::{Blacklist, MetaCommand, Switch, replicas_id};
 use rollcall_protocol::model::names::DataInfoId;
@@ -17,6 +17,7 @@ use serde_json::{Map, Value, json};
 
 use super::{ApiCall, openness};
 use crate::node::{AdminNode, ProposalOutcome, split_refusal};
+use crate::operations::settings;
 
 /// `/decisionMode`: validates the mode and ignores it. SOFARegistry 5.4.2 stores it but never reads
 /// it, so the endpoint exists only for scripts that set it.
@@ -150,8 +151,21 @@ fn version_field(fields: &Map<String, Value>) -> Result<i64, ApiError> {
 pub(crate) async fn put(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let StoredValueRequest { id, version, data } = StoredValueRequest::parse(call)?;
     let value = data.ok_or(ApiError::missing("data"))?;
-    call.check_may_set(&id)?;
-    openness::apply(node, &call.access, vec![put_command(id, version, value)?], None).await
+    prepare_change(node, call, &id).await?;
+    openness::apply(node, call, vec![put_command(id, version, value)?], None, Vec::new()).await
+}
+
+/// Checks the caller's role. For a key or a role it also catches up, because the guards depend on all keys.
+async fn prepare_change(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    id: &DataInfoId,
+) -> Result<(), ApiError> {
+    call.check_may_set(id)?;
+    if is_access_id(id) {
+        settings::require_current(node).await?;
+    }
+    Ok(())
 }
 
 /// The command that stores a value. The id of a built-in setting yields that setting's own command.
@@ -184,9 +198,9 @@ pub(crate) fn put_command(
 /// `/persistentData/remove`.
 pub(crate) async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let StoredValueRequest { id, version, .. } = StoredValueRequest::parse(call)?;
-    call.check_may_set(&id)?;
+    prepare_change(node, call, &id).await?;
     let remove = MetaCommand::Remove { data_info_id: id, version };
-    openness::apply(node, &call.access, vec![remove], None).await
+    openness::apply(node, call, vec![remove], None, Vec::new()).await
 }
 
 pub(crate) async fn apply(

@@ -1,109 +1,84 @@
 //! Commits changes of the settings, and responds with the ways in which they have changed access.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
+use rollcall_base::admin_api::access::{KeyPreview, KeyPreviewResponse};
 use rollcall_base::admin_api::change::ChangeResponse;
-use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
 use rollcall_io::http::HttpResponse;
-use rollcall_meta_core::auth::{AccessKey, is_access_id};
-use rollcall_meta_core::config_store::ConfigWrite;
-use rollcall_meta_core::{Blacklist, MetaCommand};
+use rollcall_meta_core::MetaCommand;
 use serde_json::Value;
 
-use crate::node::{AdminNode, split_refusal};
-use crate::operations::access::effects::{self, Restrictions, WARNINGS_MAX};
+use super::ApiCall;
+use crate::node::AdminNode;
+use crate::operations::access::{AccessError, AccessOutcome, AccessWriter, ChangeOptions};
 
-fn changes_restrictions(command: &MetaCommand) -> bool {
-    match command {
-        MetaCommand::Put { data_info_id, .. } | MetaCommand::Remove { data_info_id, .. } => {
-            is_access_id(data_info_id) || *data_info_id == Blacklist::data_info_id()
-        }
-        MetaCommand::Blacklist { .. } => true,
-        _ => false,
-    }
-}
-
-/// What the commands store for each key that they name.
-fn key_edits(commands: &[MetaCommand]) -> BTreeMap<Box<str>, Option<Arc<str>>> {
-    let mut edits = BTreeMap::new();
-    for command in commands {
-        let (id, value) = match command {
-            MetaCommand::Put { data_info_id, value, .. } => (data_info_id, Some(value.clone())),
-            MetaCommand::Remove { data_info_id, .. } => (data_info_id, None),
-            _ => continue,
-        };
-        if AccessKey::is_key_id(id) {
-            edits.insert(id.data_id().into(), value);
-        }
-    }
-    edits
-}
-
-/// Commits the commands in order, up to the first refusal. The response has `data`, and warns about
-/// each way in which access has changed.
+/// Commits the commands in order, up to the first refusal. The response has `data` and `notes`, and warns
+/// about each way in which access has changed. For keys and roles, the node must have caught up.
 pub(super) async fn apply(
     node: &dyn AdminNode,
-    access: &AccessPolicy,
+    call: &ApiCall,
     commands: Vec<MetaCommand>,
     data: Option<Value>,
+    notes: Vec<String>,
 ) -> Result<HttpResponse, ApiError> {
-    apply_with_effects(node, access, commands, data, Vec::new(), Vec::new()).await
+    let options = ChangeOptions { is_dry_run: false, anyway: is_confirmed(call)? };
+    let mut writer = AccessWriter::new(node, &call.access, options);
+    match writer.commit_once(commands).await {
+        Ok(()) => Ok(report(writer.finish(notes), options, data)),
+        Err(error) => fail_midway(error, &writer.finish(Vec::new())),
+    }
 }
 
-/// Like [`apply`], and then commits `writes`. If all succeed, the response also warns about their `side_effects`.
-pub(super) async fn apply_with_effects(
-    node: &dyn AdminNode,
-    access: &AccessPolicy,
-    commands: Vec<MetaCommand>,
+/// Whether the request overrides the guards against lockouts.
+pub(super) fn is_confirmed(call: &ApiCall) -> Result<bool, ApiError> {
+    Ok(call.params.boolean("anyway")?.unwrap_or_default())
+}
+
+/// The parameters `dryRun` and `anyway`.
+pub(super) fn options(call: &ApiCall) -> Result<ChangeOptions, ApiError> {
+    let is_dry_run = call.params.boolean("dryRun")?.unwrap_or_default();
+    Ok(ChangeOptions { is_dry_run, anyway: is_confirmed(call)? })
+}
+
+/// The response to a change, or to its dry run.
+pub(super) fn report(
+    outcome: AccessOutcome,
+    options: ChangeOptions,
     data: Option<Value>,
-    side_effects: Vec<String>,
-    writes: Vec<ConfigWrite>,
+) -> HttpResponse {
+    let AccessOutcome { warnings, cut_offs, affected } = outcome;
+    if options.is_dry_run {
+        let data = KeyPreview { cut_offs };
+        return reply::json(&KeyPreviewResponse { success: true, data, warnings });
+    }
+    confirm(data, [warnings, cut_offs].concat(), affected)
+}
+
+/// The reason for a refusal, and how to override it.
+pub(super) fn explain(error: &AccessError) -> String {
+    match error.is_lockout() {
+        true => format!("{error}; to do it regardless, pass --anyway"),
+        false => error.to_string(),
+    }
+}
+
+/// The response to a change that was not made.
+pub(super) fn fail(error: AccessError) -> Result<HttpResponse, ApiError> {
+    match error {
+        AccessError::Failed(_) | AccessError::Invalid(_) => Err(error.into()),
+        _ => Ok(reply::refused(&explain(&error))),
+    }
+}
+
+/// The response to several commands, of which those before the failed one have taken effect.
+pub(super) fn fail_midway(
+    error: AccessError,
+    done: &AccessOutcome,
 ) -> Result<HttpResponse, ApiError> {
-    let edits = key_edits(&commands);
-    let current = |name: &str| AccessKey::find(&node.meta(), name);
-    let expected: Vec<_> = edits.keys().map(|name| current(name.as_ref())).collect();
-    let clients = effects::cut_offs(node, access, &commands).await;
-    // The commands were made before that wait, and must not undo a different change.
-    let is_outdated = edits.iter().zip(expected).any(|((name, value), expected)| {
-        let wanted =
-            value.as_deref().and_then(|it| AccessKey::from_stored(&AccessKey::id(name), it));
-        ![expected, wanted].contains(&current(name.as_ref()))
-    });
-    if is_outdated {
-        return Ok(reply::refused("another request has changed the access key meanwhile; retry"));
+    match error {
+        AccessError::OlderNodes(_) => Err(error.into()),
+        _ if done.warnings.is_empty() => fail(error),
+        _ => Ok(reply::refused(&format!("{}; {}", explain(&error), done.warnings.join("; ")))),
     }
-    let before = commands.iter().any(changes_restrictions);
-    let before = before.then(|| Restrictions::of(&node.meta()));
-    let mut outcome = Ok(Ok(0));
-    for command in commands {
-        let Ok(Ok(affected)) = outcome else { break };
-        let proposed = split_refusal(node.propose(command).await);
-        outcome = proposed.map(|applied| applied.map(|it| affected + it.affected));
-    }
-    for write in writes {
-        let Ok(Ok(affected)) = outcome else { break };
-        outcome = split_refusal(node.write_config(write).await).map(|it| it.map(|_| affected));
-    }
-    let mut warnings = before.map_or_else(Vec::new, |before| {
-        Restrictions::of(&node.meta()).changes(&before, access.requires_keys)
-    });
-    // The commands before a failed one have taken effect.
-    let with_warnings = |why: String| {
-        let warnings = warnings.iter().take(WARNINGS_MAX);
-        warnings.fold(why, |why, warning| format!("{why}; {warning}"))
-    };
-    let affected = match outcome {
-        Ok(Ok(affected)) => affected,
-        Ok(Err(refusal)) => return Ok(reply::refused(&with_warnings(refusal.to_string()))),
-        Err(error) if warnings.is_empty() => return Err(error),
-        Err(error) => return Ok(reply::refused(&with_warnings(error.to_string()))),
-    };
-    warnings.splice(..0, side_effects);
-    effects::shorten(&mut warnings);
-    warnings.extend(clients.lines("cuts off"));
-    Ok(confirm(data, warnings, affected))
 }
 
 /// The response to a change that has affected this many connections of the node.

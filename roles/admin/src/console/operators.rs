@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use maud::{Markup, html};
 use rollcall_base::admin_api::settings::CenterList;
 use rollcall_base::http::reply::ApiError;
-use rollcall_meta_core::auth::{ANONYMOUS, EffectiveKey, is_access_id};
+use rollcall_meta_core::auth::{ANONYMOUS, EffectiveKey, closed, is_access_id};
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::cluster_settings::is_record;
 use rollcall_meta_core::overrides::is_override_id;
@@ -127,7 +127,7 @@ fn blacklist(context: &PageContext<'_>, blacklist: &Blacklist) -> Result<Markup,
 
 fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, ApiError> {
     let keys = EffectiveKey::all(meta_state);
-    let is_open = keys.is_empty() && !context.requires_keys;
+    let is_open = !closed::is_closed(meta_state) && !context.requires_keys;
     let anonymous = keys.get(ANONYMOUS);
     let rows = Vec::from_iter(&keys);
     let (shown, links) = KEYS.page(context, &rows)?;
@@ -201,7 +201,11 @@ fn center_state(state: &'static str) -> &'static str {
 
 /// Whether another section of the page shows this value.
 fn is_shown_elsewhere(id: &DataInfoId) -> bool {
-    is_access_id(id) || Center::is_center_id(id) || is_override_id(id) || is_reserved(id)
+    is_access_id(id)
+        || Center::is_center_id(id)
+        || is_override_id(id)
+        || is_reserved(id)
+        || *id == closed::record_id()
 }
 
 fn provided(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, ApiError> {

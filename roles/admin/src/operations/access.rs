@@ -3,11 +3,14 @@
 //! The caller has checked that the request may do so. `plan` turns a change into commands that are based on
 //! the stored versions, so of two writers that meet, one plans again.
 
+mod administrators;
 pub(crate) mod checks;
 pub(crate) mod effects;
 mod error;
 mod own_changes;
 pub(crate) mod plan;
+pub mod temporary_key;
+mod writer;
 
 use std::convert::Infallible;
 
@@ -18,17 +21,16 @@ use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::ApiError;
 use rollcall_cluster::link::Secret;
 use rollcall_core::gateway::stored::WriteStep;
-use rollcall_core::limits;
 use rollcall_io::executor::rt;
+use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{NacosPermission, PasswordHash, RolePermissions, password_salt};
-use rollcall_meta_core::{MetaCommand, MetaRefusal, MetaState};
 
 use super::settings;
-use crate::node::{AdminNode, split_refusal};
-use effects::Restrictions;
+use crate::node::AdminNode;
 use own_changes::OwnChangePermit;
 
 pub use error::AccessError;
+pub(crate) use writer::AccessWriter;
 
 /// A change of users or roles.
 #[derive(Clone, Debug)]
@@ -43,7 +45,7 @@ pub enum AccessChange {
     RemoveUser {
         name: String,
     },
-    /// Replaces a password at once, which ends the user's sign-ins and tokens.
+    /// Replaces a password at once, which ends the user's sign-ins, tokens and connections.
     SetPassword {
         name: String,
         password: MaskedString,
@@ -94,14 +96,14 @@ pub enum AccessChange {
 pub struct ChangeOptions {
     /// Only check the change, and name the clients that it would cut off.
     pub is_dry_run: bool,
-    /// Allow removing the last administrator or the last key, and a first key that locks clients out.
+    /// Allow removing the last administrator, and a first key that locks clients out.
     pub anyway: bool,
 }
 
 /// The effects of a change.
 #[derive(Clone, Debug, Default)]
 pub struct AccessOutcome {
-    /// How the permissions of keys have changed. A dry run has none.
+    /// How the permissions of keys have changed.
     pub warnings: Vec<String>,
     /// Lines that name the clients that the change cuts off.
     pub cut_offs: Vec<String>,
@@ -154,7 +156,7 @@ pub async fn change(
             writer.commit(&|meta| plan::unbind(meta, user, role)).await?;
         }
     }
-    Ok(writer.finish())
+    Ok(writer.finish(Vec::new()))
 }
 
 /// Removes the name of a removed key from its roles. A failure is harmless: the name grants nothing, and
@@ -169,73 +171,7 @@ pub(crate) async fn forget_bindings(node: &dyn AdminNode, name: &str) {
     }
 }
 
-/// Commits the steps of one change, and collects their effects.
-pub(crate) struct AccessWriter<'a> {
-    node: &'a dyn AdminNode,
-    policy: &'a AccessPolicy,
-    options: ChangeOptions,
-    before: Restrictions,
-    outcome: AccessOutcome,
-}
-
 impl<'a> AccessWriter<'a> {
-    pub(crate) async fn begin(
-        node: &'a dyn AdminNode,
-        policy: &'a AccessPolicy,
-        options: ChangeOptions,
-    ) -> Result<Self, AccessError> {
-        settings::require_current(node).await?;
-        let before = Restrictions::of(&node.meta());
-        Ok(Self { node, policy, options, before, outcome: AccessOutcome::default() })
-    }
-
-    /// Checks and commits what `plan` returns. If another change comes first, it asks `plan` again.
-    pub(crate) async fn commit(
-        &mut self,
-        plan: &dyn Fn(&MetaState) -> plan::Plan,
-    ) -> Result<(), AccessError> {
-        let node = self.node;
-        for _ in 0..limits::STORED_WRITE_STEPS_MAX {
-            let commands = plan(&node.meta())?;
-            let check = || checks::check(node, self.policy, &commands, self.options.anyway);
-            check()?;
-            let clients = effects::cut_offs(node, self.policy, &commands).await;
-            // The other administrator may have been removed during that wait.
-            check()?;
-            if self.options.is_dry_run {
-                self.outcome.cut_offs.extend(clients.lines("would cut off"));
-                return Ok(());
-            }
-            let is_guarded =
-                !self.options.anyway && checks::changes_administrator(&node.meta(), &commands);
-            let undo = plan::reversal(&node.meta(), if is_guarded { &commands } else { &[] });
-            if self.propose(commands).await? {
-                // Two changes of different values can each remove the other's last administrator. The
-                // later one sees that only here.
-                if is_guarded && !checks::has_administrator(&node.meta()) {
-                    self.propose(undo).await?;
-                    return Err(AccessError::LastAdministrator);
-                }
-                self.outcome.cut_offs.extend(clients.lines("cuts off"));
-                return Ok(());
-            }
-        }
-        let why = "too many concurrent changes of this user or role; retry".to_owned();
-        Err(ApiError::Unavailable { why }.into())
-    }
-
-    /// Returns false if another change has come first.
-    async fn propose(&mut self, commands: Vec<MetaCommand>) -> Result<bool, AccessError> {
-        for command in commands {
-            match split_refusal(self.node.propose(command).await)? {
-                Ok(outcome) => self.outcome.affected += outcome.affected,
-                Err(MetaRefusal::NotNewer { .. }) => return Ok(false),
-                Err(refusal) => return Err(AccessError::Refused(refusal.to_string())),
-            }
-        }
-        Ok(true)
-    }
-
     async fn add_user(
         &mut self,
         name: &str,
@@ -288,15 +224,6 @@ impl<'a> AccessWriter<'a> {
         let root = self.policy.root_secret.as_ref();
         let root = root.ok_or_else(|| AccessError::Refused(checks::NO_ROOT_SECRET.to_owned()))?;
         Ok((root, password_hash(root, name, password.reveal().to_owned(), None).await?))
-    }
-
-    pub(crate) fn finish(mut self) -> AccessOutcome {
-        if !self.options.is_dry_run {
-            let after = Restrictions::of(&self.node.meta());
-            self.outcome.warnings = after.changes(&self.before, self.policy.requires_keys);
-            effects::shorten(&mut self.outcome.warnings);
-        }
-        self.outcome
     }
 }
 

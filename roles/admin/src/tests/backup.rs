@@ -82,7 +82,7 @@ fn a_preview_names_each_change_and_makes_none() {
     let (backup, before) =
         (json!({"values": values, "clientsOff": [client]}), node.meta.borrow().clone());
 
-    let preview = post(&node, PREVIEW, &backup);
+    let preview = post(&node, &format!("{PREVIEW}?revive=true"), &backup);
 
     assert!(*node.meta.borrow() == before);
     let expected = [
@@ -96,12 +96,12 @@ fn a_preview_names_each_change_and_makes_none() {
     ];
     assert_eq!(lines(&preview), expected);
     assert_eq!(preview["warnings"].as_array().map(Vec::len), Some(3), "{preview}");
-    post(&node, RESTORE, &backup);
+    post(&node, &format!("{RESTORE}?revive=true"), &backup);
     assert_eq!(post(&node, PREVIEW, &backup), json!({"changes": [], "warnings": []}));
 }
 
 #[test]
-fn a_preview_names_the_temporary_key_only_after_an_interrupted_restore() {
+fn a_preview_never_names_the_temporary_key() {
     let node = empty();
     let backup = json!({"values": [stored("a", &key("a")), stored("b", &key("b"))]});
 
@@ -110,7 +110,25 @@ fn a_preview_names_the_temporary_key_only_after_an_interrupted_restore() {
     assert!(preview["warnings"][0].to_string().contains("locks out"), "{preview}");
 
     post(&node, &format!("{RESTORE}?moreKeys=true"), &backup);
-    assert_eq!(lines(&post(&node, PREVIEW, &backup)), [format!("remove key {ANONYMOUS} []")]);
+    assert!(AccessKey::find(&node.meta.borrow(), ANONYMOUS).is_some());
+    assert_eq!(post(&node, PREVIEW, &backup), json!({"changes": [], "warnings": []}));
+}
+
+#[test]
+fn a_restore_keeps_a_password_that_an_import_has_replaced() {
+    let imported = |mut key: AccessKey, letter: &str| {
+        let hash = PasswordHash::parse(&format!("$2a$10${}", letter.repeat(53)));
+        key.import_password(None, hash.expect("a hash"));
+        key
+    };
+    let saved = imported(key("a"), "p");
+    let current = imported(saved.clone(), "q");
+    let node = node_with(&[stored("ann", &current)]);
+
+    let reply = post(&node, RESTORE, &json!({"values": [stored("ann", &saved)]}));
+
+    assert!(reply["warnings"][0].to_string().contains("password of key ann;"), "{reply}");
+    assert_eq!(AccessKey::find(&node.meta.borrow(), "ann"), Some(current));
 }
 
 #[test]
@@ -149,9 +167,9 @@ fn the_restore_of_a_whole_backup_names_the_credentials_that_it_lacks() {
     let values = [hidden("hidden", &chosen), stored("replaced", &chosen), hidden("same", &chosen)];
     let named = "stay valid: key extra, a secret or password of key hidden, the tokens of Nacos;";
 
-    for path in [PREVIEW, RESTORE] {
-        let whole = post(&node, path, &json!({"values": values, "clientsOff": []}));
-        let part = post(&node, path, &json!({ "values": values }));
+    for path in [PREVIEW, RESTORE].map(|it| format!("{it}?revive=true")) {
+        let whole = post(&node, &path, &json!({"values": values, "clientsOff": []}));
+        let part = post(&node, &path, &json!({ "values": values }));
 
         assert!(whole["warnings"][0].to_string().contains(named), "{whole}");
         assert!(!part["warnings"].to_string().contains("stay valid"), "{part}");

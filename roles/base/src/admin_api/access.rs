@@ -43,7 +43,7 @@ pub struct KeyCredentials {
     pub overlap_until_ms: Option<u64>,
 }
 
-/// `/api/access/add/preview` and `/api/access/remove/preview`. Unlike the response to the change
+/// The dry run of a change of a key or a role. Unlike the response to the change
 /// itself, it has no message and always has its warnings.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]

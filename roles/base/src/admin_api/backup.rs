@@ -42,6 +42,9 @@ pub struct RestorePreview {
     /// The credentials that stay valid and that the request does not have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retained: Vec<RetainedCredential>,
+    /// What the request has and the restore leaves out, because it was ended after the backup.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped: Vec<SkippedCredential>,
 }
 
 /// A setting that a restore would change.
@@ -76,6 +79,47 @@ pub enum SettingAction {
     Overwrite,
     /// The setting is removed.
     Remove,
+}
+
+/// A part of a backup that was ended after that backup. Each holds the name of the key or the role.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(tag = "kind", content = "name", rename_all = "camelCase")]
+pub enum SkippedCredential {
+    /// A key that was removed. Another key may have its name.
+    Key(String),
+    /// A secret or password that was replaced. The permissions of its key are restored.
+    Secret(String),
+    /// A role that was removed.
+    Role(String),
+}
+
+impl SkippedCredential {
+    pub fn key_name(&self) -> Option<&str> {
+        match self {
+            Self::Key(name) | Self::Secret(name) => Some(name),
+            Self::Role(_) => None,
+        }
+    }
+
+    /// One warning that names all of them.
+    pub fn warning(all: &[Self]) -> Option<String> {
+        let names = Vec::from_iter(all.iter().map(Self::to_string)).join(", ");
+        (!all.is_empty()).then(|| {
+            format!(
+                "the restore skips what was removed or replaced after the backup: {names}; to bring these back, pass --revive"
+            )
+        })
+    }
+}
+
+impl fmt::Display for SkippedCredential {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Key(name) => write!(f, "key {name}"),
+            Self::Secret(name) => write!(f, "the secret or password of key {name}"),
+            Self::Role(name) => write!(f, "role {name}"),
+        }
+    }
 }
 
 /// A credential that the cluster has and a backup does not.

@@ -3,8 +3,8 @@
 use rollcall_base::admin_api::access::RoleDescription;
 use rollcall_base::output::{Output, warn};
 
-use super::password_body;
-use crate::cli::admin_commands::{escaped, permission_query};
+use super::{password_body, permission_query};
+use crate::cli::admin_commands::escaped;
 use crate::cli::args::{ChangeArgs, UserCommand};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;

@@ -20,15 +20,8 @@ pub enum AccessCommand {
         /// File with a password to use instead of a generated secret; `-` is standard input
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
-        /// Create the first key even though it locks out connected clients
-        #[arg(long)]
-        anyway: bool,
-        /// Name the clients that the change would cut off, and change nothing
-        #[arg(long)]
-        dry_run: bool,
-        /// The node to contact
         #[command(flatten)]
-        admin: AdminArgs,
+        change: ChangeArgs,
     },
     /// Replace the secret or the password of an access key, and keep the previous one valid for a while
     RotateKey {
@@ -40,6 +33,9 @@ pub enum AccessCommand {
         /// File with a password to use instead of a generated secret; `-` is standard input
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
+        /// Name the clients that the change would cut off, and change nothing
+        #[arg(long)]
+        dry_run: bool,
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,
@@ -58,6 +54,9 @@ pub enum AccessCommand {
     },
     /// Stop accepting the tokens of Nacos, and remove its signing key
     RefuseNacosTokens {
+        /// Name the clients that the change would cut off, and change nothing
+        #[arg(long)]
+        dry_run: bool,
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,
@@ -66,12 +65,8 @@ pub enum AccessCommand {
     RemoveKey {
         /// Name of the key
         name: String,
-        /// Name the clients that the change would cut off, and change nothing
-        #[arg(long)]
-        dry_run: bool,
-        /// The node to contact
         #[command(flatten)]
-        admin: AdminArgs,
+        change: ChangeArgs,
     },
     /// Print all access keys and their permissions as JSON
     List {
@@ -109,7 +104,7 @@ pub enum UserCommand {
         #[command(flatten)]
         change: ChangeArgs,
     },
-    /// Give a user another password, and end its sign-ins and tokens
+    /// Give a user another password, and end its sign-ins, tokens and connections
     ResetPassword {
         /// Name of the user
         name: String,
@@ -179,13 +174,13 @@ impl UserCommand {
     }
 }
 
-/// The options of every change of a user or a role.
+/// The options of every change of a key, a user or a role.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct ChangeArgs {
     /// Name the clients that the change would cut off, and change nothing
     #[arg(long)]
     pub dry_run: bool,
-    /// Proceed even if that removes the last administrator, or adds the first or removes the last key
+    /// Proceed even if that removes the last administrator, or the first key locks out connected clients
     #[arg(long)]
     pub anyway: bool,
     /// The node to contact
@@ -211,7 +206,7 @@ pub struct KeyPermissions {
     /// Config entries for which it may propose drafts
     #[arg(long, value_name = "ENTRY,…")]
     pub propose_config: Option<String>,
-    /// Its admin role: nothing, read, operate or administer
-    #[arg(long, value_name = "ROLE", default_value = "nothing")]
-    pub may: AdminRole,
+    /// Its admin role: nothing, read, operate or administer [default: nothing]
+    #[arg(long, value_name = "ROLE")]
+    pub may: Option<AdminRole>,
 }

@@ -38,6 +38,12 @@ pub struct RestoreArgs {
     /// List the access keys, other settings and config entries that would change, but change nothing
     #[arg(long)]
     pub dry_run: bool,
+    /// Also restore the keys, roles, secrets and passwords that were removed or replaced after the backup
+    #[arg(long, conflicts_with = "entries")]
+    pub revive: bool,
+    /// Proceed even if that removes the last administrator
+    #[arg(long, conflicts_with = "entries")]
+    pub anyway: bool,
     /// Skip the config entries in the file
     #[arg(long)]
     pub without_configs: bool,

@@ -52,7 +52,7 @@ pub struct ImportNacosArgs {
     /// How long a placeholder may stay after its instance has left Nacos
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = grace, requires = "follow")]
     pub grace: Duration,
-    /// Import users even if the first key locks out connected clients
+    /// Import users even if the first key locks out connected clients, or the last administrator is removed
     #[arg(long)]
     pub anyway: bool,
     /// The node to contact

@@ -360,6 +360,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     HelpTopic {
         path: "rollcall restore",
         details: "Settings and entries that are not in the backup stay unchanged. It is safe to repeat an interrupted restore.\n\
+                  Keys, roles, secrets and passwords that were removed or replaced after the backup are skipped and named.\n\
                   The command warns before it changes the secret of a key, and after it changes permissions or replaces a value.\n\
                   It does not ask for confirmation, so run it with --dry-run first.\n\n\
                   The file may instead hold one or more responses of SOFARegistry to `GET /persistentData/query`.",
@@ -394,7 +395,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall access",
-        details: "While no key exists, any client that is allowed to connect may publish and subscribe to any service.",
+        details: "Until the first key is created, any client that is allowed to connect may publish and subscribe to any service.",
         examples: &[
             "rollcall access add-key orders --publish 'com.example.Orders*' --subscribe '*'",
         ],
@@ -403,6 +404,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         path: "rollcall access add-key",
         details: "A SERVICE or an ENTRY is `dataId`, `dataId#@#namespace` or `dataId#@#namespace#@#group`. The default namespace is `public`.\n\
                   `*` matches any text. An existing key keeps its secret, and loses the permissions that you omit.\n\
+                  With only --password-file, it keeps its permissions and its admin role.\n\
                   A different password replaces its secret at once; `rotate-key` allows an overlap.\n\
                   The first key locks out clients without a key, unless a key named `anonymous` admits them.\n\n\
                   Each admin role includes the previous one: `read` views clients and settings, `operate` changes switches,\n\
@@ -417,8 +419,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall access rotate-key",
-        details: "The previous secret and its tokens work until the overlap ends, in at most 30 days. Permissions,\n\
-                  registrations and open connections stay. After a leak, remove the key instead.",
+        details: "The previous secret and its tokens work until the overlap ends, in at most 30 days. Then the clients that\n\
+                  still use them are cut off. The permissions stay. After a leak, use --overlap 0.",
         examples: &[
             "rollcall access rotate-key orders --overlap 24h",
             "rollcall access rotate-key orders --overlap 7d --password-file password.txt",
@@ -432,12 +434,12 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall access refuse-nacos-tokens",
-        details: "Connections that have authenticated with such a token stay open.",
+        details: "The clients that have authenticated with such a token are cut off.",
         examples: &["rollcall access refuse-nacos-tokens"],
     },
     HelpTopic {
         path: "rollcall access remove-key",
-        details: "Removing the last key can open the registry to all clients. The command then prints a warning.",
+        details: "The registry stays closed after the removal of its last key. To open it, give the key `anonymous` permissions.",
         examples: &["rollcall access remove-key orders"],
     },
     HelpTopic { path: "rollcall access list", details: "", examples: &["rollcall access list"] },

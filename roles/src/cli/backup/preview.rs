@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use rollcall_admin::config_store::record::ConfigRecord;
 use rollcall_base::admin_api::backup::{
     RestorePreview, RetainedCredential, SettingAction, SettingChange, SettingKind,
+    SkippedCredential,
 };
 use rollcall_base::admin_api::import_report::ImportAction;
 use rollcall_base::admin_client::Error as StatusError;
@@ -15,7 +16,8 @@ use serde_json::{Value, json};
 
 use super::entries::{RestoredEntries, count_of};
 use super::file::Sections;
-use super::{batches_by_size, hides_hashes, is_key, query, selection};
+use super::{RestoreQuery, batches_by_size, is_key, selection};
+use crate::cli::args::RestoreArgs;
 use crate::cli::client::CommandClient;
 use crate::cli::config_store::upload;
 use crate::cli::table::table;
@@ -36,40 +38,46 @@ pub(super) fn dry_run(
     client: &CommandClient,
     settings: Option<&Sections>,
     entries: &RestoredEntries,
+    args: &RestoreArgs,
 ) -> Result<Output, StatusError> {
     let mut preview = match settings {
-        Some(sections) => fetch(client, sections, |_| true)?,
+        Some(sections) => fetch(client, sections, &RestoreQuery::new(sections, args), |_| true)?,
         None => RestorePreview::default(),
     };
     let entries = changed_entries(client, entries)?;
+    preview.warnings.extend(SkippedCredential::warning(&preview.skipped));
     preview.warnings.iter().chain(&preview.cut_offs).for_each(|warning| warn(warning));
     preview.changes.sort_by_key(|it| it.kind);
     let summary = Output::line(summary(preview.changes.len(), &entries));
-    if preview.changes.is_empty() && entries.is_empty() {
+    if preview.changes.is_empty() && preview.skipped.is_empty() && entries.is_empty() {
         return Ok(summary);
     }
     let rows = preview
-        .changes
+        .skipped
         .into_iter()
-        .map(setting_row)
+        .map(skipped_row)
+        .chain(preview.changes.into_iter().map(setting_row))
         .chain(entries.into_iter().filter_map(entry_row));
     Ok(table(["WOULD BE", "KIND", "NAME", "DETAILS"], rows).then(summary))
 }
 
 /// Prints how restoring the access keys among these settings would change their secrets, and which
-/// credentials they lack.
+/// credentials they lack. Returns what the restore will skip, which its responses name.
 pub(super) fn warn_about_secrets(
     client: &CommandClient,
     sections: &Sections,
-) -> Result<(), StatusError> {
-    fetch(client, sections, is_key)?.warnings.iter().for_each(|warning| warn(warning));
-    Ok(())
+    query: &RestoreQuery,
+) -> Result<Vec<SkippedCredential>, StatusError> {
+    let preview = fetch(client, sections, query, is_key)?;
+    preview.warnings.iter().for_each(|warning| warn(warning));
+    Ok(preview.skipped)
 }
 
 /// The preview of the settings that `is_included` selects.
 fn fetch(
     client: &CommandClient,
     sections: &Sections,
+    query: &RestoreQuery,
     is_included: fn(&Value) -> bool,
 ) -> Result<RestorePreview, StatusError> {
     // A backup without keys makes no other request, and lacks all credentials.
@@ -79,13 +87,15 @@ fn fetch(
         let batches = preview_batches(settings.iter().filter(|it| is_included(it)));
         batches.into_iter().map(move |batch| (kind, batch))
     });
-    let (mut batches, hides_hashes) = (batches.peekable(), hides_hashes(sections));
+    let mut batches = batches.peekable();
     let mut total = RestorePreview::default();
     while let Some((kind, batch)) = batches.next() {
-        let path = format!("{PREVIEW}{}", query(batches.peek().is_some(), hides_hashes));
+        let path = query.append_to(PREVIEW, batches.peek().is_some());
         let body = json!({ kind: batch }).to_string();
         let mut part: RestorePreview = client.request_json("POST", &path, &body)?;
-        part.warnings.retain(|it| !total.warnings.contains(it));
+        let of_skipped = SkippedCredential::warning(&part.skipped);
+        part.warnings.retain(|it| !total.warnings.contains(it) && Some(it) != of_skipped.as_ref());
+        total.skipped.extend(part.skipped);
         total.changes.extend(part.changes);
         total.warnings.extend(part.warnings);
         total.cut_offs.extend(part.cut_offs);
@@ -105,6 +115,15 @@ fn preview_batches<'a>(settings: impl Iterator<Item = &'a Value>) -> Vec<Vec<&'a
     // The last request decides what becomes of the key anonymous, as in a restore.
     keys.sort_by_key(|it| it["dataId"] == ANONYMOUS);
     [batches_by_size(others, BATCH_BYTES_MAX), batches_by_size(keys, KEYS_BYTES_MAX)].concat()
+}
+
+fn skipped_row(skipped: SkippedCredential) -> Row {
+    let (kind, name, why) = match skipped {
+        SkippedCredential::Key(name) => ("access key", name, "was removed after the backup"),
+        SkippedCredential::Secret(name) => ("secret", name, "was replaced after the backup"),
+        SkippedCredential::Role(name) => ("role", name, "was removed after the backup"),
+    };
+    ["skipped".to_owned(), kind.to_owned(), name, why.to_owned()]
 }
 
 fn setting_row(change: SettingChange) -> Row {

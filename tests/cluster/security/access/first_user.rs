@@ -38,7 +38,7 @@ fn a_node_creates_the_first_user_once() {
     node.restart();
     assert!(first.log_in(&node).is_none() && rotated.log_in(&node).is_some());
 
-    run_access_ok(&node, &["remove-key", "nacos"]);
+    run_access_ok(&node, &["remove-key", "nacos", "--anyway"]);
     node.stop();
     node.restart();
     assert_eq!(first.log_in(&node), None);
@@ -103,7 +103,7 @@ fn a_restore_names_the_first_user_that_an_empty_disk_has_brought_back() {
     let start = || Rollcall::with(Options::cores(1).set("access.first_password", PASSWORD));
     let (lost, node) = (start(), start());
     Key::add(&lost, "orders", &[]);
-    run_access_ok(&lost, &["remove-key", "nacos"]);
+    run_access_ok(&lost, &["remove-key", "nacos", "--anyway"]);
     let backup = Cli::line("backup").at(lost.addresses.meta).ok();
     Key::add(&node, "later", &[]);
     let named = |keys| format!("stay valid: key nacos (the first user), {keys};");

@@ -1,5 +1,7 @@
 //! A cluster loses all disks, and a backup with keys is restored.
 
+mod ended;
+mod interrupted;
 mod proxy;
 
 use std::io::{Read, Write};
@@ -156,12 +158,12 @@ fn a_restore_keeps_the_clients_with_a_valid_key_that_have_reconnected_to_the_emp
 
 #[test]
 fn a_connection_that_has_signed_with_two_missing_keys_is_made_to_register_again() {
-    let node = Rollcall::start(1);
-    let keys = ["a", "b"].map(|name| Key::add(&node, name, &["--publish", name]));
-    let backup = Cli::line("backup").at(node.addresses.meta).ok();
-    for key in &keys {
-        Cli::line("access remove-key").arg(&key.name).at(node.addresses.meta).ok();
-    }
+    let clusters = [(); 2].map(|()| Cluster::of(1));
+    let lost = clusters[0].start_all().remove(0);
+    let keys = ["a", "b"].map(|name| Key::add(&lost, name, &["--publish", name]));
+    let backup = Cli::line("backup").at(lost.addresses.meta).ok();
+    drop(lost);
+    let node = clusters[1].start_all().remove(0);
     let mut client = node.client();
     keys.iter().for_each(|key| publish(&mut client, key, &key.name, "10.0.0.1:1"));
 
@@ -187,7 +189,7 @@ fn a_bolt_client_that_was_blocked_for_its_missing_key_registers_right_after_the_
     // The signature of each retry differs, and counts as a guess like these.
     assert!((0..=limits::AUTH_FREE_ATTEMPTS).all(|it| !register(&user("orders", &it.to_string()))));
 
-    with_file(&backup, |file| Cli::line("restore").arg(file).at(node.addresses.meta).ok());
+    with_file(&backup, |file| Cli::line("restore --revive").arg(file).at(node.addresses.meta).ok());
 
     assert!(register(&key));
 }

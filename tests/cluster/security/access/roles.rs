@@ -1,5 +1,8 @@
 //! Users and roles, as `rollcall access` manages them.
 
+mod lockouts;
+pub(super) mod operator;
+
 use rollcall_tests::access::{Key, add_key, run_access, run_access_ok};
 use rollcall_tests::cluster::concurrently;
 use rollcall_tests::{Cli, Cluster, Options, Rollcall, eventually, http};
@@ -89,7 +92,13 @@ fn the_last_administrator_stays_unless_its_removal_is_confirmed() {
     let ann = Key::add_user(&node, "ann", &["--role", "admins"]);
     Cli::line("access add-role made-by-ann").key(Some(&ann)).at(node.addresses.meta).ok();
 
-    for line in ["remove-user ann", "unbind ann admins", "remove-role admins", "add-role admins"] {
+    for line in [
+        "remove-user ann",
+        "remove-key ann",
+        "unbind ann admins",
+        "remove-role admins",
+        "add-role admins",
+    ] {
         let refusal = access(&node, line).expect_err(line);
         assert!(
             refusal.contains("last administrator") && refusal.contains("--anyway"),
@@ -98,7 +107,7 @@ fn the_last_administrator_stays_unless_its_removal_is_confirmed() {
     }
     ok(&node, "unbind ann admins --anyway");
     ok(&node, "bind ann admins");
-    assert!(ok(&node, "remove-key ann").contains("no key is left with the admin role"));
+    assert!(ok(&node, "remove-key ann --anyway").contains("no key is left with the admin role"));
 }
 
 #[test]
@@ -171,8 +180,9 @@ fn a_restored_user_inherits_no_role_of_a_later_user_with_its_name() {
     ok(&node, "add-role admins --may administer");
     Key::add_user(&node, "ann", &["--role", "admins", "--role", "shop"]);
 
-    let dry_run = Cli::line("restore --dry-run").arg(&file).at(node.addresses.meta).ok();
-    Cli::line("restore").arg(&file).at(node.addresses.meta).ok();
+    let restore = |line| Cli::line(line).arg(&file).at(node.addresses.meta).ok();
+    let dry_run = restore("restore --revive --anyway --dry-run");
+    restore("restore --revive --anyway");
 
     assert!(dry_run.contains("unbinds ann"), "{dry_run}");
     let members = [0, 1].map(|index| roles(&node)[index]["members"].take());

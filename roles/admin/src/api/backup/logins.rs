@@ -5,29 +5,51 @@
 
 use rollcall_base::auth::passwords::hash_password;
 use rollcall_base::http::access::AccessPolicy;
+use rollcall_cluster::link::Secret;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, derive_secret, password_salt};
 use rollcall_meta_core::{MetaCommand, MetaState};
 
 use crate::node::AdminNode;
-use crate::operations::access::effects;
+use crate::operations::access::plan::ReplacedValues;
+use crate::operations::access::{AccessError, effects, temporary_key};
 
-/// Links the provisional logins to the keys that `commands` create. Hashing is slow, so it is skipped
-/// unless the keys would cut off a client.
+/// The commands to commit for one request of a restore: with the logins linked to the keys that they create,
+/// and enclosed by the temporary key. Hashing is slow, so it is skipped unless the keys would cut off a client.
 pub(super) async fn link(
     node: &dyn AdminNode,
     access: &AccessPolicy,
-    commands: &mut [MetaCommand],
-) {
-    let Some(root) = &access.root_secret else {
-        return;
-    };
+    mut commands: Vec<MetaCommand>,
+    has_more_keys: bool,
+    is_dry_run: bool,
+) -> Result<Vec<MetaCommand>, AccessError> {
+    let enclose = |commands| temporary_key::enclose(&node.meta(), access, commands, has_more_keys);
     let has_new_keys = commands.iter().any(|it| new_key(&node.meta(), it).is_some());
-    if !has_new_keys || effects::foresee(node, access, commands).await.is_empty() {
-        return;
+    if let Some(root) = access.root_secret.as_ref().filter(|_| has_new_keys) {
+        let (replaced, planned) =
+            (ReplacedValues::by(&node.meta(), &commands), enclose(commands.clone()));
+        if !effects::foresee(node, access, &planned).await.is_empty() {
+            add_links(node, root, &mut commands, is_dry_run).await;
+        }
+        replaced.check_current(&node.meta(), &planned)?;
     }
+    Ok(enclose(commands))
+}
+
+async fn add_links(
+    node: &dyn AdminNode,
+    root: &Secret,
+    commands: &mut [MetaCommand],
+    is_dry_run: bool,
+) {
     let (until, now_ms) = (node.monotonic() + limits::RESTORE_LINK_TIME_MAX, node.wall_ms());
+    let renew = async || {
+        if !is_dry_run {
+            temporary_key::renew(node).await;
+        }
+    };
+    renew().await;
     for command in commands.iter_mut().take_while(|_| node.monotonic() < until) {
         let key = new_key(&node.meta(), command);
         let (Some(mut key), MetaCommand::Put { data_info_id, value, .. }) = (key, command) else {
@@ -43,6 +65,7 @@ pub(super) async fn link(
             {
                 *value = key.value();
             }
+            renew().await;
         }
     }
 }

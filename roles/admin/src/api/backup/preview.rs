@@ -2,19 +2,18 @@
 //!
 //! It describes the commands that the restore would commit, so the two cannot disagree.
 
-use rollcall_base::admin_api::backup::RetainedCredential;
+use rollcall_base::admin_api::backup::{RetainedCredential, SkippedCredential};
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AccessRole, SecretChange};
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AccessRole, SecretChange, closed};
 use rollcall_meta_core::centers::Center;
-use rollcall_meta_core::features::StoredFeature;
 use rollcall_meta_core::{Blacklist, MetaCommand, MetaState, OffApp, replicas_id};
 use rollcall_protocol::model::names::DataInfoId;
 
 use super::{logins, retained};
-use crate::api::{ApiCall, keys};
-use crate::node::{AdminNode, check_supported};
-use crate::operations::access::effects;
+use crate::api::{ApiCall, openness};
+use crate::node::AdminNode;
+use crate::operations::access::{checks, effects};
 use crate::operations::settings;
 
 pub use rollcall_base::admin_api::backup::{
@@ -23,36 +22,36 @@ pub use rollcall_base::admin_api::backup::{
 
 /// `POST /api/operators/preview`: what `POST /api/operators` would change for the same request.
 pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
-    let backup = super::parse(call)?;
+    let mut backup = super::parse(call)?;
     if !backup.configs.is_empty() {
         let why = "has config entries; preview them with /api/configs/import?onConflict=overwrite&dryRun=true, and restore=true for drafts";
         return Err(ApiError::Body { why: why.to_owned() });
     }
     let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default();
     settings::require_current(node).await?;
+    let skipped = backup.skip_ended(&node.meta(), call)?;
     let (is_whole, saved_keys) = (backup.is_whole(), backup.keys());
-    let mut commands = super::commands(node, call, backup)?;
-    let retained = retained::find(&node.meta(), &saved_keys, &commands, node.wall_ms());
-    let has_keys = AccessKey::any_exists(&node.meta());
-    // An interrupted restore may have left its temporary key. A complete one leaves no trace of it.
-    if has_keys {
-        keys::close_after_last_key(node, &call.access, &mut commands, has_more_keys);
-    }
-    let warnings = Vec::from_iter(RetainedCredential::warning(&retained).filter(|_| is_whole));
-    let mut preview = RestorePreview { warnings, retained, ..RestorePreview::default() };
+    let commands = super::commands(node, call, backup)?;
+    let retained = retained::find(&node.meta(), &saved_keys, &skipped, &commands, node.wall_ms());
+    let of_retained = RetainedCredential::warning(&retained).filter(|_| is_whole);
+    let warnings = of_retained.into_iter().chain(SkippedCredential::warning(&skipped)).collect();
+    let mut preview = RestorePreview { warnings, retained, skipped, ..RestorePreview::default() };
     for command in &commands {
         add_command(&mut preview, &node.meta(), command, node.wall_ms());
     }
-    let older = check_supported(node, commands.iter().filter_map(StoredFeature::of_command)).err();
-    preview.warnings.extend(older.map(|why| format!("the restore is refused: {why}")));
+    if let Err(error) = checks::check(node, &commands, openness::is_confirmed(call)?) {
+        preview.warnings.push(format!("the restore is refused: {}", openness::explain(&error)));
+    }
     let adds_keys = preview.changes.iter().any(|it| it.kind == SettingKind::Key);
-    if adds_keys && !has_keys && !call.access.requires_keys {
+    if adds_keys && !closed::is_closed(&node.meta()) && !call.access.requires_keys {
         preview.warnings.push(
             "the restore adds the first access keys, which locks out clients without a key unless the key anonymous admits them"
                 .to_owned(),
         );
     }
-    logins::link(node, &call.access, &mut commands).await;
+    // The temporary key does not outlast the restore, so it admits no client here.
+    let commands =
+        logins::link(node, &call.access, commands, has_more_keys && !adds_keys, true).await?;
     preview.cut_offs = effects::foresee(node, &call.access, &commands).await;
     Ok(reply::json(&preview))
 }

@@ -5,22 +5,23 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_base::admin_api::backup::RetainedCredential;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, NacosTokens, first_user};
+use rollcall_base::admin_api::backup::{RetainedCredential, SkippedCredential};
+use rollcall_meta_core::auth::{AccessKey, NacosTokens, first_user};
 use rollcall_meta_core::{MetaCommand, MetaState};
 
-use crate::api::keys;
+use crate::operations::access::temporary_key;
 
 /// What stays valid besides the keys of a `backup`, once its `commands` are committed.
 pub(super) fn find(
     state: &MetaState,
     backup: &BTreeMap<String, AccessKey>,
+    skipped: &[SkippedCredential],
     commands: &[MetaCommand],
     now_ms: u64,
 ) -> Vec<RetainedCredential> {
     let mut keys = AccessKey::all(state);
     // The restore removes this key with its last request.
-    keys.retain(|name, key| &**name != ANONYMOUS || *key != keys::temporary_anonymous());
+    keys.retain(|name, key| !temporary_key::is_temporary(name, key));
     for command in commands {
         match command {
             MetaCommand::Put { data_info_id: id, value, .. } => {
@@ -31,6 +32,10 @@ pub(super) fn find(
             }
             _ => {}
         }
+    }
+    // These have their own warning.
+    for name in skipped.iter().filter_map(SkippedCredential::key_name) {
+        keys.remove(name);
     }
     let of_keys = keys.into_iter().filter_map(|(name, key)| match backup.get(&*name) {
         Some(saved) => {

@@ -24,6 +24,12 @@ pub(super) fn admin_role(call: &ApiCall) -> Result<AdminRole, ApiError> {
     may.map_err(|why: &str| invalid("may", why))
 }
 
+/// Whether the request states any permission or an admin role, even an empty one.
+pub(super) fn has_permissions(call: &ApiCall) -> bool {
+    let parameters = ["publish", "subscribe", "readConfig", "writeConfig", "proposeConfig", "may"];
+    parameters.iter().any(|it| call.params.raw(it).is_some())
+}
+
 /// The name of a key that exists or gets a password.
 pub(super) fn name(call: &ApiCall) -> Result<&str, ApiError> {
     user_name(call.params.raw("name").ok_or(ApiError::missing("name"))?.trim())

@@ -6,19 +6,19 @@ use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::http::time::utc;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
-use rollcall_meta_core::MetaCommand;
 use rollcall_meta_core::auth::{
     AccessKey, AdminRole, ImportState, NacosTokens, PasswordHash, Pattern, first_user,
 };
 use rollcall_meta_core::cluster_settings::nacos_tokens_id;
+use rollcall_meta_core::{MetaCommand, MetaState};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{input, obstacle, put};
+use super::{KeyRequest, input};
 use crate::api::{ApiCall, meta, openness};
 use crate::auth::audit::with_detail;
 use crate::node::AdminNode;
-use crate::operations::access::plan;
+use crate::operations::access::{AccessWriter, ChangeOptions, checks, plan};
 use crate::operations::settings;
 
 /// The length of the shortest signing key in Base64, without padding.
@@ -46,7 +46,7 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
         why: "must have name and passwordHash, and may have the role may and the lists publish, subscribe, readConfig and writeConfig".to_owned(),
     })?;
     let name = input::user_name(&user.name)?;
-    let is_dry_run = call.params.boolean("dryRun")?.unwrap_or_default();
+    let ChangeOptions { is_dry_run, anyway } = openness::options(call)?;
     if user.removed {
         settings::require_current(node).await?;
         return leave_to_first_user(node, call, name, is_dry_run).await;
@@ -85,20 +85,21 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
         Some(it) if is_replaceable(&it) => ("updated", true),
         Some(_) => ("kept", false),
     };
-    if is_change && let Some(why) = obstacle(node, call, name, &key).await? {
-        return Ok(with_detail(reply::refused(&why), format!("name={name:?}")));
-    }
     let mut commands = Vec::new();
     if is_change && !is_dry_run {
         commands = plan::clear_stale_bindings(&node.meta(), name);
-        commands.push(put(node, name, &key));
+        commands.push(plan::put_key(&node.meta(), name, &key));
+    }
+    if is_change && let Some(why) = checks::obstacle(node, &call.access, name, &key, anyway).await?
+    {
+        return Ok(with_detail(reply::refused(&why), format!("name={name:?}")));
     }
     let data = json!(ImportedKey {
         access_key: name.to_owned(),
         outcome: outcome.to_owned(),
         first_user: is_shared.then_some(true),
     });
-    let response = openness::apply(node, &call.access, commands, Some(data)).await?;
+    let response = openness::apply(node, call, commands, Some(data), Vec::new()).await?;
     Ok(with_detail(response, format!("name={name:?} outcome={outcome}")))
 }
 
@@ -114,13 +115,14 @@ async fn leave_to_first_user(
     let is_first_user = own.is_some()
         || existing.is_some_and(|it| first_user::is_unshared(&node.meta(), name, &it));
     let outcome = if own.is_some() { "unshared" } else { "kept" };
-    let commands = Vec::from_iter(own.filter(|_| !is_dry_run).map(|it| put(node, name, &it)));
+    let put = own.filter(|_| !is_dry_run).map(|it| plan::put_key(&node.meta(), name, &it));
+    let commands = Vec::from_iter(put);
     let data = json!(ImportedKey {
         access_key: name.to_owned(),
         outcome: outcome.to_owned(),
         first_user: Some(is_first_user),
     });
-    let response = openness::apply(node, &call.access, commands, Some(data)).await?;
+    let response = openness::apply(node, call, commands, Some(data), Vec::new()).await?;
     Ok(with_detail(response, format!("name={name:?} outcome={outcome}")))
 }
 
@@ -157,26 +159,25 @@ pub(crate) async fn accept_tokens(
         utc(until_ms)
     );
     let data = json!(AcceptedTokens { until_ms });
-    openness::apply_with_effects(
-        node,
-        &call.access,
-        vec![put],
-        Some(data),
-        vec![effect],
-        Vec::new(),
-    )
-    .await
+    openness::apply(node, call, vec![put], Some(data), vec![effect]).await
 }
 
 /// `POST /api/access/nacos-tokens/refuse`: removes the signing key.
 pub(crate) async fn refuse_tokens(
     node: &dyn AdminNode,
-    _: &ApiCall,
+    call: &ApiCall,
+    request: KeyRequest,
 ) -> Result<HttpResponse, ApiError> {
-    settings::require_current(node).await?;
-    let data_info_id = nacos_tokens_id();
-    let version = meta::next_version(node, &data_info_id);
-    meta::apply(node, MetaCommand::Remove { data_info_id, version }).await
+    let options = request.options(call)?;
+    let plan = |meta: &MetaState| {
+        let id = nacos_tokens_id();
+        Ok(Vec::from_iter(meta.value(&id).map(|_| plan::remove(meta, id.clone()))))
+    };
+    let mut writer = AccessWriter::begin(node, &call.access, options).await?;
+    match writer.commit(&plan).await {
+        Ok(()) => Ok(openness::report(writer.finish(Vec::new()), options, None)),
+        Err(error) => openness::fail(error),
+    }
 }
 
 /// Whether a signing key was copied with the syntax around it, so that no token would match. `${NAME:KEY}` is not unwrapped,

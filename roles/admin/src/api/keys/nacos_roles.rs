@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::api::{ApiCall, openness};
 use crate::auth::audit::with_detail;
 use crate::node::{AdminNode, check_supported};
-use crate::operations::access::{AccessError, AccessWriter, ChangeOptions, plan};
+use crate::operations::access::{AccessError, AccessWriter, plan};
 
 /// `GET /api/access/roles/support`.
 pub(crate) async fn support(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
@@ -26,14 +26,13 @@ pub(crate) async fn support(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     reply::json(&RoleSupport { refusal: refusal.map(|it| it.to_string()) })
 }
 
-/// `POST /api/access/roles/import?dryRun=`.
+/// `POST /api/access/roles/import?anyway=&dryRun=`.
 pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let body = params::json_body(call.headers(), &call.request.body)?;
     let request: RoleImport = serde_json::from_value(body).map_err(|_| ApiError::Body {
         why: "must have name, and may have permissions, members, nacos3 and removed".to_owned(),
     })?;
-    let is_dry_run = call.params.boolean("dryRun")?.unwrap_or_default();
-    let options = ChangeOptions { is_dry_run, anyway: false };
+    let options = openness::options(call)?;
     let mut writer = AccessWriter::begin(node, &call.access, options).await?;
     let decided = RefCell::new(None);
     let plan = |meta: &MetaState| {
@@ -43,12 +42,12 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     };
     let response = match writer.commit(&plan).await {
         Ok(()) => {
-            let outcome = writer.finish();
+            let outcome = writer.finish(Vec::new());
             let warnings = [outcome.warnings, outcome.cut_offs].concat();
             openness::confirm(Some(json!(decided.take())), warnings, outcome.affected)
         }
         Err(AccessError::Failed(error)) => return Err(error),
-        Err(error) => reply::refused(&error.to_string()),
+        Err(error) => reply::refused(&openness::explain(&error)),
     };
     Ok(with_detail(response, format!("name={:?}", request.name)))
 }

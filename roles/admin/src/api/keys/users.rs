@@ -1,6 +1,6 @@
 //! The routes below `/api/access/users` and `/api/access/roles`.
 
-use rollcall_base::admin_api::access::{KeyPreview, KeyPreviewResponse, RoleDescription};
+use rollcall_base::admin_api::access::RoleDescription;
 use rollcall_base::config::MaskedString;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
@@ -9,7 +9,7 @@ use rollcall_meta_core::auth::{AccessKey, ImportState, NacosPermission, RolePerm
 use super::input;
 use crate::api::{ApiCall, openness, patterns};
 use crate::node::AdminNode;
-use crate::operations::access::{self, AccessChange, AccessError, ChangeOptions};
+use crate::operations::access::{self, AccessChange, AccessError, AccessOutcome};
 
 /// A change of a user or a role. Each takes `dryRun` and `anyway` too.
 #[derive(Clone, Copy, Debug)]
@@ -54,35 +54,19 @@ pub(crate) async fn change(
     call: &ApiCall,
     request: UserRequest,
 ) -> Result<HttpResponse, ApiError> {
-    let options = ChangeOptions {
-        is_dry_run: call.params.boolean("dryRun")?.unwrap_or_default(),
-        anyway: call.params.boolean("anyway")?.unwrap_or_default(),
-    };
+    let options = openness::options(call)?;
     let mut warnings = Vec::new();
     let change = read_change(node, call, request, &mut warnings)?;
-    match access::change(node, &call.access, &change, options).await {
-        Ok(outcome) if options.is_dry_run => {
-            let data = KeyPreview { cut_offs: outcome.cut_offs };
-            Ok(reply::json(&KeyPreviewResponse { success: true, data, warnings }))
-        }
-        Ok(outcome) => {
-            let warnings = [warnings, outcome.warnings, outcome.cut_offs].concat();
-            Ok(openness::confirm(None, warnings, outcome.affected))
-        }
+    let mut outcome = match access::change(node, &call.access, &change, options).await {
+        Ok(outcome) => outcome,
         // A script can repeat these.
         Err(error @ (AccessError::AlreadyBound { .. } | AccessError::NotBound { .. })) => {
-            let (warnings, data) = (vec![error.to_string()], KeyPreview { cut_offs: Vec::new() });
-            Ok(match options.is_dry_run {
-                true => reply::json(&KeyPreviewResponse { success: true, data, warnings }),
-                false => openness::confirm(None, warnings, 0),
-            })
+            AccessOutcome { warnings: vec![error.to_string()], ..AccessOutcome::default() }
         }
-        Err(error @ (AccessError::Failed(_) | AccessError::Invalid(_))) => Err(error.into()),
-        Err(error @ (AccessError::LastAdministrator | AccessError::LastKey)) => {
-            Ok(reply::refused(&format!("{error}; to do it regardless, pass --anyway")))
-        }
-        Err(error) => Ok(reply::refused(&error.to_string())),
-    }
+        Err(error) => return openness::fail(error),
+    };
+    outcome.warnings.splice(..0, warnings);
+    Ok(openness::report(outcome, options, None))
 }
 
 fn read_change(

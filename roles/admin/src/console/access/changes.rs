@@ -8,7 +8,7 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
 use rollcall_io::host::random_bytes;
 use rollcall_io::http::HttpResponse;
-use rollcall_meta_core::auth::{AccessKey, AdminRole, RolePermissions};
+use rollcall_meta_core::auth::{AdminRole, RolePermissions, closed};
 
 use super::{forms, permission, role_link, user_link};
 use crate::api::ApiCall;
@@ -212,7 +212,7 @@ pub(crate) async fn submit(
             let form = match action {
                 AccessAction::AddUser => {
                     let is_first =
-                        !context.requires_keys && !AccessKey::any_exists(&context.node.meta());
+                        !context.requires_keys && !closed::is_closed(&context.node.meta());
                     forms::add_user(context, &fields, is_first)
                 }
                 AccessAction::AddRole => forms::add_role(&fields),

@@ -1,14 +1,17 @@
 //! The reasons to refuse a change of keys or roles that are the same for every kind of change.
 
-use rollcall_base::config::redaction::redact;
+use rollcall_base::config::redaction::{redact, redact_echo};
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::ApiError;
+use rollcall_cluster::link::Secret;
 use rollcall_core::limits;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, EffectiveKey};
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, closed, derive_secret};
 use rollcall_meta_core::features::StoredFeature;
 use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::nacos::credentials::is_issued_token;
 
-use super::effects::{self, edited_key};
+use super::administrators::Demotion;
+use super::effects;
 use super::error::AccessError;
 use super::plan;
 use crate::node::{AdminNode, check_supported};
@@ -25,9 +28,9 @@ pub(crate) async fn obstacle(
     anyway: bool,
 ) -> Result<Option<String>, ApiError> {
     let refuse = |why: &str| Ok(Some(why.to_owned()));
-    if access.root_secret.is_none() {
+    let Some(root) = &access.root_secret else {
         return refuse(NO_ROOT_SECRET);
-    }
+    };
     if !key.is_plain() && name == ANONYMOUS {
         return refuse(
             "the key anonymous stands for clients without credentials, so it has no password and cannot be rotated",
@@ -45,10 +48,10 @@ pub(crate) async fn obstacle(
     if AccessKey::find(&node.meta(), name).is_some() {
         return Ok(None);
     }
-    if redact(name) != name {
+    if reveals_secret(&node.meta(), root, name) {
         return refuse("a key name is public, and must not contain a secret");
     }
-    let is_first = !AccessKey::any_exists(&node.meta());
+    let is_first = !closed::is_closed(&node.meta());
     if is_first && name != ANONYMOUS && !access.requires_keys && !anyway {
         // Scripts rely on the exit code, so the clients of other nodes cause only a warning.
         let clients = gather::counts(node).await?.connections;
@@ -67,59 +70,31 @@ pub(crate) async fn obstacle(
     Ok(is_full.then(|| format!("the limit of {limit} access keys is reached")))
 }
 
+/// Whether a name is a login token, or contains a secret of this registry. The shape of a secret is not
+/// enough, because identity providers issue user ids of that shape.
+fn reveals_secret(meta: &MetaState, root: &Secret, name: &str) -> bool {
+    // The prefix hides the shape, so the two differ only in the admin token and the cluster secret.
+    let has_configured = |part: &str| {
+        let text = format!("x{part}");
+        redact(&text) != redact_echo(&text)
+    };
+    let words = name.split(|it: char| !it.is_ascii_alphanumeric() && !"-_".contains(it));
+    let has_generated = |(owner, key): (&Box<str>, &AccessKey)| {
+        key.generated_secrets(0).any(|it| name.contains(&derive_secret(root, owner, it)))
+    };
+    is_issued_token(name)
+        || words.chain([name]).any(has_configured)
+        || name.len() >= derive_secret(root, name, 0).len()
+            && AccessKey::all(meta).iter().any(has_generated)
+}
+
 /// Checks the commands of one step.
-pub(super) fn check(
+pub(crate) fn check(
     node: &dyn AdminNode,
-    access: &AccessPolicy,
     commands: &[MetaCommand],
     anyway: bool,
 ) -> Result<(), AccessError> {
     check_supported(node, commands.iter().filter_map(StoredFeature::of_command))?;
-    if anyway {
-        Ok(())
-    } else if removes_last_administrator(&node.meta(), commands) {
-        Err(AccessError::LastAdministrator)
-    } else if !access.requires_keys && removes_last_key(&node.meta(), commands) {
-        Err(AccessError::LastKey)
-    } else {
-        Ok(())
-    }
-}
-
-fn administers(name: &str, key: &AccessKey) -> bool {
-    key.power() == AdminRole::Administer && name != ANONYMOUS && !key.lacks_hash()
-}
-
-/// Whether some key can administer the cluster.
-pub(super) fn has_administrator(meta: &MetaState) -> bool {
-    EffectiveKey::all(meta).iter().any(|(name, key)| administers(name, key))
-}
-
-/// Whether the commands affect a key that can administer the cluster.
-pub(super) fn changes_administrator(meta: &MetaState, commands: &[MetaCommand]) -> bool {
-    let edits = EffectiveKey::edits(meta, commands);
-    edits.keys().any(|it| EffectiveKey::find(meta, it).is_some_and(|key| administers(it, &key)))
-}
-
-/// Whether some key can administer the cluster before the commands, and none after them.
-pub(crate) fn removes_last_administrator(meta: &MetaState, commands: &[MetaCommand]) -> bool {
-    if !changes_administrator(meta, commands) {
-        return false;
-    }
-    let edits = EffectiveKey::edits(meta, commands);
-    let keeps_one = edits.iter().any(|(name, value)| {
-        edited_key(name, value.as_deref()).is_some_and(|key| administers(name, &key))
-    });
-    let all = EffectiveKey::all(meta);
-    !keeps_one && !all.iter().any(|(name, key)| !edits.contains_key(name) && administers(name, key))
-}
-
-fn removes_last_key(meta: &MetaState, commands: &[MetaCommand]) -> bool {
-    let is_removed = |id| {
-        commands
-            .iter()
-            .any(|it| matches!(it, MetaCommand::Remove { data_info_id, .. } if data_info_id == id))
-    };
-    let ids = meta.values_in(AccessKey::id("").group()).map(|(id, _)| id);
-    AccessKey::any_exists(meta) && ids.filter(|id| AccessKey::is_key_id(id)).all(is_removed)
+    let demotion = Demotion::by(&node.meta(), commands).filter(|_| !anyway);
+    demotion.and_then(|it| it.lockout()).map_or(Ok(()), Err)
 }

@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_meta_core::auth::{
     ANONYMOUS, AccessKey, AccessRole, AdminRole, EffectiveKey, KeyEdits, Pattern, Permission,
+    closed, is_access_id,
 };
+use rollcall_meta_core::cluster_settings::nacos_tokens_id;
 use rollcall_meta_core::{Blacklist, MetaCommand, MetaState};
 use rollcall_protocol::model::names::DataInfoId;
 
@@ -17,7 +19,7 @@ use crate::node::AdminNode;
 use crate::queries::survey::cut_offs::CutOffs;
 
 /// The number of warnings for one change.
-pub(crate) const WARNINGS_MAX: usize = 20;
+const WARNINGS_MAX: usize = 20;
 /// The number of patterns that a warning names.
 const NAMED_PATTERNS_MAX: usize = 10;
 /// The number of earlier patterns that are tried for one that covers a new pattern. Beyond it, the
@@ -29,6 +31,7 @@ const COMPARED_PATTERNS_MAX: usize = 256;
 pub(crate) struct Restrictions {
     /// With the permissions of their roles.
     keys: BTreeMap<Box<str>, AccessKey>,
+    is_closed: bool,
     blacklist: Blacklist,
 }
 
@@ -36,7 +39,14 @@ impl Restrictions {
     pub(crate) fn of(meta: &MetaState) -> Self {
         let keys = EffectiveKey::all(meta).into_iter();
         let keys = keys.map(|(name, key)| (name, AccessKey::clone(&key)));
-        Self { keys: keys.collect(), blacklist: meta.blacklist().clone() }
+        let (is_closed, blacklist) = (closed::is_closed(meta), meta.blacklist().clone());
+        Self { keys: keys.collect(), is_closed, blacklist }
+    }
+
+    pub(super) fn may_change_with(command: &MetaCommand) -> bool {
+        let is_restriction = |id: &DataInfoId| is_access_id(id) || *id == Blacklist::data_info_id();
+        matches!(command, MetaCommand::Blacklist { .. })
+            || command.value_id().is_some_and(is_restriction)
     }
 
     /// Each way in which these settings allow more or less than `before`.
@@ -44,17 +54,10 @@ impl Restrictions {
         [self.warnings(before, requires_keys), self.losses(before)].concat()
     }
 
-    /// What these settings allow that `before` did not. With `requires_keys`, having no key allows
-    /// nothing instead of everything.
+    /// What these settings allow that `before` did not. With `requires_keys`, the registry is never open.
     fn warnings(&self, before: &Self, requires_keys: bool) -> Vec<String> {
-        let was_open = before.keys.is_empty() && !requires_keys;
+        let was_open = !before.is_closed && !requires_keys;
         let mut warnings = Vec::new();
-        if self.keys.is_empty() && !requires_keys && !was_open {
-            warnings.push(
-                "the last access key is gone, so the registry is open: anyone who can connect may publish and subscribe to every service, read and write every config entry, and read the admin API"
-                    .to_owned(),
-            );
-        }
         for (name, key) in &self.keys {
             // A key with another creation time has another secret, and so other holders.
             let earlier = before.keys.get(name);
@@ -89,9 +92,15 @@ impl Restrictions {
         warnings
     }
 
-    /// What the holders of keys that still exist could do `before`, and can no longer.
+    /// What the holders of keys could do `before`, and can no longer.
     fn losses(&self, before: &Self) -> Vec<String> {
         let mut warnings = Vec::new();
+        if self.keys.is_empty() && !before.keys.is_empty() {
+            warnings.push(
+                "the last access key is gone, and the registry stays closed; to open it, give the key anonymous permissions with `rollcall access add-key anonymous`"
+                    .to_owned(),
+            );
+        }
         for (name, key) in &self.keys {
             let Some(earlier) = before.keys.get(name) else {
                 continue;
@@ -222,20 +231,27 @@ pub(crate) async fn cut_offs(
     access: &AccessPolicy,
     commands: &[MetaCommand],
 ) -> CutOffs {
-    let edits = EffectiveKey::edits(&node.meta(), commands);
-    if !may_narrow(&node.meta(), &edits, access.requires_keys) {
+    let mut edits = EffectiveKey::edits(&node.meta(), commands);
+    let ends_nacos_tokens = |it: &MetaCommand| matches!(it, MetaCommand::Remove { data_info_id, .. } if *data_info_id == nacos_tokens_id());
+    if commands.iter().any(ends_nacos_tokens) {
+        // The empty name stands for the signing key of Nacos.
+        edits.insert("".into(), None);
+    }
+    if !may_narrow(&node.meta(), &edits, access.requires_keys, node.wall_ms()) {
         return CutOffs::default();
     }
     CutOffs::find(node, edits, access.requires_keys).await
 }
 
-fn may_narrow(meta: &MetaState, edits: &KeyEdits, requires_keys: bool) -> bool {
+fn may_narrow(meta: &MetaState, edits: &KeyEdits, requires_keys: bool, now_ms: u64) -> bool {
     edits.iter().any(|(name, value)| {
         let Some(earlier) = EffectiveKey::find(meta, name) else {
-            return !requires_keys && !AccessKey::any_exists(meta);
+            return name.is_empty() || !requires_keys && !closed::is_closed(meta);
         };
         edited_key(name, value.as_deref()).is_none_or(|key| {
-            (key.born_ms, key.generation()) != (earlier.born_ms, earlier.generation())
+            key.generation() != earlier.generation()
+                || earlier.secrets(now_ms).any(|it| !key.has_secret(it.born_ms, now_ms))
+                || earlier.has_imported_secret(now_ms) && !key.has_imported_secret(now_ms)
                 || !gains(&earlier, Some(&key), false).is_empty()
         })
     })
@@ -260,16 +276,16 @@ mod tests {
             let publish = patterns.split_whitespace().map(Pattern::from).collect();
             (Box::from(*name), AccessKey::new(publish, Vec::new(), AdminRole::Nothing, 1))
         });
-        Restrictions { keys: keys.collect(), ..Restrictions::default() }
+        let keys = BTreeMap::from_iter(keys);
+        Restrictions { is_closed: !keys.is_empty(), keys, ..Restrictions::default() }
     }
 
     #[test]
-    fn removing_the_last_key_opens_the_registry_unless_keys_are_required() {
-        let (none, one) = (keys(&[]), keys(&[("a", "x")]));
+    fn a_key_widens_access_to_a_registry_whose_last_key_was_removed() {
+        let (none, one) = (Restrictions { is_closed: true, ..keys(&[]) }, keys(&[("a", "x")]));
 
-        assert!(none.warnings(&one, false)[0].contains("the registry is open"));
-        assert!(none.warnings(&one, true).is_empty());
-        assert!(one.warnings(&keys(&[("a", "x"), ("b", "y")]), false).is_empty());
+        assert!(none.changes(&one, false)[0].contains("the registry stays closed"));
+        assert_eq!(one.changes(&none, false), ["access is widened: key a may now publish x"]);
     }
 
     #[test]

@@ -25,8 +25,13 @@ pub enum AccessError {
         "this would remove the last administrator; first give another user the admin role administer"
     )]
     LastAdministrator,
-    #[error("this would remove the last key, which opens the registry to everybody")]
-    LastKey,
+    #[error(
+        "this would remove the last administrator with a password; first give another user the admin role administer"
+    )]
+    LastAdministratorWithPassword,
+    /// Another change has come first.
+    #[error("{0}")]
+    Outdated(String),
     #[error(transparent)]
     OlderNodes(#[from] OlderNodes),
     /// A name or a password is not valid.
@@ -38,6 +43,13 @@ pub enum AccessError {
     /// The change is not known to be committed.
     #[error(transparent)]
     Failed(#[from] ApiError),
+}
+
+impl AccessError {
+    /// Whether the guard for the last administrator has refused the change.
+    pub(crate) fn is_lockout(&self) -> bool {
+        matches!(self, Self::LastAdministrator | Self::LastAdministratorWithPassword)
+    }
 }
 
 impl From<AccessError> for ApiError {

@@ -2,17 +2,21 @@
 //!
 //! A command has the version after the stored one, so the meta state refuses it if another change came first.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use rollcall_base::config::redaction::redact;
 use rollcall_cluster::link::Secret;
 use rollcall_core::limits;
 use rollcall_meta_core::auth::{
     ANONYMOUS, AccessKey, AccessRole, AdminRole, ImportState, NacosPermission, PasswordHash,
-    RolePermissions,
+    RolePermissions, is_access_id,
 };
 use rollcall_meta_core::{MetaCommand, MetaState};
 use rollcall_protocol::model::names::DataInfoId;
 
 use super::error::AccessError;
+use super::temporary_key;
 
 /// The commands of one step, in order.
 pub(crate) type Plan = Result<Vec<MetaCommand>, AccessError>;
@@ -36,7 +40,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
 }
 
 fn next_version(meta: &MetaState, id: &DataInfoId) -> i64 {
-    meta.provided(id).map_or(FIRST_VERSION, |it| it.version.saturating_add(1))
+    meta.provided(id).map_or(0, |it| it.version.saturating_add(1)).max(FIRST_VERSION)
 }
 
 pub(crate) fn put_key(meta: &MetaState, name: &str, key: &AccessKey) -> MetaCommand {
@@ -86,19 +90,54 @@ fn put_changed_role(meta: &MetaState, name: &str, mut role: AccessRole) -> Plan 
     put_role(meta, name, &role)
 }
 
-fn remove(meta: &MetaState, data_info_id: DataInfoId) -> MetaCommand {
+pub(crate) fn remove(meta: &MetaState, data_info_id: DataInfoId) -> MetaCommand {
     let version = meta.provided(&data_info_id).map_or(0, |it| it.version);
     MetaCommand::Remove { data_info_id, version }
 }
 
-/// The commands that bring back what these commands replace, unless a further change comes between.
-pub(super) fn reversal(meta: &MetaState, commands: &[MetaCommand]) -> Vec<MetaCommand> {
-    let puts = commands.iter().filter_map(|command| {
-        let id = command.value_id()?;
-        let (value, version) = (meta.value(id)?.into(), next_version(meta, id).saturating_add(1));
-        Some(MetaCommand::Put { data_info_id: id.clone(), version, value })
-    });
-    puts.collect()
+/// The keys and roles that commands replace, as they were when the commands were made.
+pub(crate) struct ReplacedValues(BTreeMap<DataInfoId, Option<Arc<str>>>);
+
+impl ReplacedValues {
+    pub(crate) fn by(meta: &MetaState, commands: &[MetaCommand]) -> Self {
+        let ids = commands.iter().filter_map(MetaCommand::value_id).filter(|it| is_access_id(it));
+        Self(ids.map(|id| (id.clone(), lasting_value(meta, id))).collect())
+    }
+
+    /// Fails if the commands would undo a different change that has come since.
+    pub(crate) fn check_current(
+        &self,
+        meta: &MetaState,
+        commands: &[MetaCommand],
+    ) -> Result<(), AccessError> {
+        let is_outdated = commands.iter().any(|command| {
+            let (id, wanted) = match command {
+                MetaCommand::Put { data_info_id, value, .. } => (data_info_id, Some(value)),
+                MetaCommand::Remove { data_info_id, .. } => (data_info_id, None),
+                _ => return false,
+            };
+            self.0.get(id).is_some_and(|expected| {
+                ![expected.as_ref(), wanted].contains(&lasting_value(meta, id).as_ref())
+            })
+        });
+        let why = "another request has changed the key or role meanwhile; retry";
+        if is_outdated { Err(AccessError::Outdated(why.to_owned())) } else { Ok(()) }
+    }
+
+    /// The commands that bring these values back.
+    pub(super) fn reversal(self, meta: &MetaState) -> Vec<MetaCommand> {
+        let puts = self.0.into_iter().filter_map(|(data_info_id, value)| {
+            let version = next_version(meta, &data_info_id);
+            Some(MetaCommand::Put { data_info_id, version, value: value? })
+        });
+        puts.collect()
+    }
+}
+
+/// A stored value, unless it is the temporary key of a restore.
+fn lasting_value(meta: &MetaState, id: &DataInfoId) -> Option<Arc<str>> {
+    let value = meta.provided(id)?.value.clone()?;
+    (!temporary_key::is_stored_in(id, &value)).then_some(value)
 }
 
 fn user(meta: &MetaState, name: &str) -> Result<AccessKey, AccessError> {
@@ -254,8 +293,12 @@ mod tests {
     use rollcall_meta_core::MetaRefusal;
     use rollcall_meta_core::auth::{Pattern, PatternSet};
 
-    use super::super::checks::removes_last_administrator;
+    use super::super::administrators::Demotion;
     use super::*;
+
+    fn removes_last_administrator(meta: &MetaState, commands: &[MetaCommand]) -> bool {
+        Demotion::by(meta, commands).is_some_and(|it| it.lockout().is_some())
+    }
 
     fn run(meta: &mut MetaState, plan: impl Fn(&MetaState) -> Plan) {
         for command in plan(meta).expect("a valid change") {

@@ -11,6 +11,7 @@ use super::{
     PartialRoute, Route, administer, declare, get, operate, post_query, set_switches, vital,
 };
 use crate::api::instances::{self, OverrideAction};
+use crate::api::keys::KeyRequest::{Commit, Preview};
 use crate::api::keys::users::UserRequest;
 use crate::api::{
     backup, busiest, centers, cluster, config_store, health, history, keys, links, load, search,
@@ -78,31 +79,40 @@ pub(super) fn services() -> Vec<Route> {
     groups.into_iter().flatten().collect()
 }
 
-/// Access keys, data centers and backups.
-pub(super) fn settings() -> Vec<Route> {
+/// Access keys, users and roles.
+fn access() -> Vec<Route> {
     let drafts = [
-        get("/api/nacos/last-ref-time", time_scale::show),
-        operate("/api/nacos/last-ref-time", time_scale::set),
         get("/api/access", keys::list),
-        administer("/api/access/add", with(keys::add, keys::KeyRequest::Commit))
+        administer("/api/access/add", with(keys::add, Commit)).with_secrets().removes(Revoked),
+        administer("/api/access/remove", with(keys::remove, Commit))
             .with_secrets()
             .removes(Revoked),
-        administer("/api/access/remove", with(keys::remove, keys::KeyRequest::Commit))
+        post_query("/api/access/add/preview", with(keys::add, Preview))
+            .requires(Administer)
+            .with_secrets(),
+        post_query("/api/access/remove/preview", with(keys::remove, Preview))
+            .requires(Administer)
+            .with_secrets(),
+        administer("/api/access/rotate", with(keys::rotate, Commit))
             .with_secrets()
             .removes(Revoked),
-        post_query("/api/access/add/preview", with(keys::add, keys::KeyRequest::Preview))
+        post_query("/api/access/rotate/preview", with(keys::rotate, Preview))
             .requires(Administer)
             .with_secrets(),
-        post_query("/api/access/remove/preview", with(keys::remove, keys::KeyRequest::Preview))
-            .requires(Administer)
-            .with_secrets(),
-        administer("/api/access/rotate", keys::rotate).with_secrets(),
         administer("/api/access/import", keys::nacos::import).with_secrets().removes(Revoked),
         administer("/api/access/roles/import", keys::nacos_roles::import).removes(Revoked),
         get("/api/access/roles/support", keys::nacos_roles::support),
         get("/api/access/nacos-tokens", keys::nacos::show_tokens),
         administer("/api/access/nacos-tokens/accept", keys::nacos::accept_tokens).with_secrets(),
-        administer("/api/access/nacos-tokens/refuse", keys::nacos::refuse_tokens).with_secrets(),
+        administer("/api/access/nacos-tokens/refuse", with(keys::nacos::refuse_tokens, Commit))
+            .with_secrets()
+            .removes(Revoked),
+        post_query(
+            "/api/access/nacos-tokens/refuse/preview",
+            with(keys::nacos::refuse_tokens, Preview),
+        )
+        .requires(Administer)
+        .with_secrets(),
         get("/api/access/roles", keys::users::list_roles),
         change_access("/api/access/users/add", UserRequest::AddUser),
         change_access("/api/access/users/remove", UserRequest::RemoveUser),
@@ -111,6 +121,15 @@ pub(super) fn settings() -> Vec<Route> {
         change_access("/api/access/roles/remove", UserRequest::RemoveRole),
         change_access("/api/access/roles/bind", UserRequest::Bind),
         change_access("/api/access/roles/unbind", UserRequest::Unbind),
+    ];
+    declare(RoleOnly, drafts)
+}
+
+/// Access keys, data centers and backups.
+pub(super) fn settings() -> Vec<Route> {
+    let drafts = [
+        get("/api/nacos/last-ref-time", time_scale::show),
+        operate("/api/nacos/last-ref-time", time_scale::set),
         get("/api/centers", centers::list),
         administer("/api/centers/add", centers::add),
         get("/api/centers/support", with(support::show, StoredFeature::CenterOptions)),
@@ -127,7 +146,7 @@ pub(super) fn settings() -> Vec<Route> {
             .requires(Administer)
             .with_large_body(),
     ];
-    declare(RoleOnly, drafts)
+    access().into_iter().chain(declare(RoleOnly, drafts)).collect()
 }
 
 /// Config entries.
