@@ -108,7 +108,7 @@ fn a_restore_gives_a_later_user_no_role_of_the_removed_one_and_brings_back_no_re
 
     let output = operator.run("restore FILE", &backup).expect("a restore");
 
-    assert!(output.contains("after the backup: key ann, role gone;"), "{output}");
+    assert!(output.contains("key ann;") && output.contains("role gone;"), "{output}");
     let roles = [0, 1].map(|index| operator.keys()[index]["roles"].take());
     assert_eq!(roles, [Json::Null, json!(["shop"])]);
 }

@@ -1,6 +1,6 @@
 //! The temporary key `anonymous` does not outlast a restore that is interrupted.
 
-use rollcall_tests::{Cluster, Rollcall, eventually};
+use rollcall_tests::{Cluster, Registration, Rollcall, eventually};
 use serde_json::{Value as Json, json};
 
 use super::super::roles::operator::{Operator, TOKEN, options};
@@ -37,6 +37,23 @@ fn the_other_nodes_close_the_registry_and_a_repeated_restore_brings_back_everyth
     operator.ok("access remove-key anonymous");
     operator.run("restore FILE", &backup.to_string()).expect("a restore");
     assert_eq!(operator.key_names(), ["a", "b"]);
+}
+
+#[test]
+fn the_temporary_key_lasts_while_a_request_hashes_many_secrets() {
+    let node = Rollcall::with(options());
+    // Only a client that the keys would cut off makes the node hash them.
+    let mut client = node.client();
+    client.register_ok(&Registration::new("shop", "p").publish(Some(&["10.0.0.1:1".into()])));
+    let keys = Vec::from_iter((0..200).map(|it| key(&format!("app-{it}"))));
+    begin(&node);
+
+    let reply =
+        Operator(&node).request("POST", "/api/operators", &json!({"values": keys}).to_string());
+
+    assert!(reply["warnings"].to_string().contains("cuts off 1 client"), "{reply}");
+    assert_eq!(Operator(&node).key_names().len(), 201);
+    assert!(!node.log().concat().contains("interrupted restore"));
 }
 
 #[test]
