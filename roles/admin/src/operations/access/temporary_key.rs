@@ -112,7 +112,7 @@ pub async fn remove(node: &dyn AdminNode) {
         return;
     };
     if writer::propose(node, vec![removal]).await.is_ok() {
-        tracing::warn!(target: "rollcall::admin", "removed the temporary key anonymous of an interrupted restore; run the restore again");
+        tracing::warn!(target: "rollcall::admin::audit", "removed the temporary key anonymous of an interrupted restore; run the restore again");
     }
 }
 
