@@ -98,6 +98,6 @@ fn admin_commands_need_the_token_or_a_key_with_an_admin_role() {
     }
     // Changing a key's permissions keeps its secret.
     assert_eq!(ask(add, &by_key).json()["data"]["secretKey"], secret);
-    assert_eq!(ask("/api/access/remove?name=chief", &by_key).status, 200);
+    assert_eq!(ask("/api/access/remove?name=chief&anyway=true", &by_key).status, 200);
     assert_eq!(ask(add, &by_key).status, 401);
 }

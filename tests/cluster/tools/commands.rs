@@ -151,6 +151,7 @@ fn changes_are_confirmed_and_the_shell_clients_outlast_their_node() {
         ("center remove west", "Removed data center west"),
         ("access add-key anonymous --publish * --subscribe * --may read", "anonymous"),
         ("access remove-key anonymous", "Removed access key anonymous"),
+        ("access add-key anonymous --publish * --subscribe * --may read", "anonymous"),
     ] {
         let printed = stdout(&mut at(line, &all));
         assert!(printed.contains(confirmation), "{line}: {printed}");
