@@ -207,3 +207,51 @@ fn v3_removes_a_permission_of_the_default_namespace_that_v1_has_added() {
     let roles: Value = serde_json::from_str(&run_access_ok(&node, &["list-roles"])).expect("JSON");
     assert_eq!(roles[0]["permissions"], json!([]));
 }
+
+#[test]
+fn a_login_in_the_parameters_is_never_taken_for_the_user_to_change() {
+    let (node, admin) = with_first_user();
+    for line in [
+        "POST v1/auth/users?username=ann&password=a-password-1",
+        "POST v1/auth/roles?username=ann&role=dev",
+    ] {
+        assert_eq!(call(&node, &admin, line).status, 200);
+    }
+    let login = format!("username=nacos&password={PASSWORD}");
+    let send = |token: &str, method, path: &str, query: &str, form: &str| {
+        let headers = format!("{token}Content-Type: application/x-www-form-urlencoded\r\n");
+        http::send(node.nacos(), method, &format!("/nacos/{path}?{query}"), &headers, form)
+    };
+
+    for (method, item, fields) in [
+        ("POST", "user", "username=eve&password=chosen"),
+        ("POST", "user", "password=chosen"),
+        ("PUT", "user", "username=ann&newPassword=chosen"),
+        ("PUT", "user", "username=&newPassword=chosen"),
+        ("DELETE", "user", "username=ann"),
+        ("POST", "role", "username=ann&role=shop"),
+        ("POST", "role", "role=shop"),
+        ("DELETE", "role", "username=ann&role=dev"),
+        ("DELETE", "role", "role=dev"),
+    ] {
+        for path in [format!("v1/auth/{item}s"), format!("v3/auth/{item}")] {
+            let both = format!("{login}&{fields}");
+            for (query, form) in [(&*login, fields), (fields, &*login), (&*both, "")] {
+                for token in ["", &admin] {
+                    let reply = send(token, method, &path, query, form);
+                    let is_refused = reply.status == 400 && reply.body.contains("accessToken");
+                    assert!(is_refused, "{method} {path}?{query} {form}: {reply:?}");
+                }
+            }
+        }
+    }
+
+    assert!(user("ann", "a-password-1").log_in(&node).is_some());
+    assert_eq!(call(&node, &admin, "GET v3/auth/role/list").json()["data"]["totalCount"], 2);
+    let grant = "role=dev&resource=shop:*:*&action=r";
+    assert_eq!(send("", "POST", "v1/auth/permissions", &login, grant).status, 200);
+    assert_eq!(
+        send("", "PUT", "v1/auth/users", &login, "username=nacos&newPassword=chosen").status,
+        200
+    );
+}

@@ -20,13 +20,16 @@ use crate::nacos::http::{RoutedRequest, malformed};
 
 const NO_ADMIN_BY_REQUEST: &str = "unsupported request: a node creates the first user from [access] first_password or first_password_file; \
     set ROLLCALL__ACCESS__FIRST_PASSWORD or ROLLCALL__ACCESS__FIRST_PASSWORD_FILE on the node";
+const LOG_IN_FIRST: &str = "on this route, username names the user to change, so log in first and send only the accessToken";
 const NO_NACOS_TOKEN: &str = "permission denied: a token that Nacos has issued is not valid for users, roles and permissions; log in again";
 
 impl UserOperation {
     /// The parameters that are credentials. `username` usually names another user here, and a new
     /// user's password must not count as a wrong guess.
     pub(in crate::nacos) fn credentials(self, form: &Form) -> Form {
-        let has_login = self != Self::AddUser && form.raw("password").is_some();
+        let has_login = self != Self::AddUser
+            && form.raw("password").is_some()
+            && ambiguous_parameter(form).is_none();
         let login = ["username", "password"].into_iter().filter(|_| has_login);
         let names = ["Authorization", "authorization", "accessToken"].into_iter().chain(login);
         Form::new(names.filter_map(|name| Some((name, form.raw(name)?))))
@@ -48,6 +51,7 @@ impl ToolHandler {
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, ToolError> {
         let (form, api) = (request.form, ToolApi::of_path(request.path));
+        self.check_subject(operation, request)?;
         let right = self.user_right(operation, request)?;
         let query = parse(operation, form, api)?;
         let wrapper = match query {
@@ -58,6 +62,27 @@ impl ToolHandler {
         let asked = UserRequest { query, right, policy: self.gateway.access.clone() };
         let body = self.ask_catalog(request, CatalogQuery::Users(Box::new(asked))).await?;
         Ok(wrapper.body(body).await)
+    }
+
+    /// Refuses a request in which a login could be taken for the user to change.
+    fn check_subject(
+        &self,
+        operation: UserOperation,
+        request: &RoutedRequest<'_>,
+    ) -> Result<(), Refusal> {
+        use UserOperation::{Bind, RemoveUser, Unbind};
+        let (form, guard) = (request.form, self.gateway.guard().borrow());
+        let own_name = guard.key_name(request.caller.principal.as_ref());
+        let has_login = form.raw("password").is_some()
+            && own_name.is_some_and(|own| form.raw("username") == Some(own));
+        let why = match ambiguous_parameter(form) {
+            Some(name) => format!("parameter {name} has several values"),
+            None if has_login && matches!(operation, Bind | Unbind | RemoveUser) => {
+                "parameter username is part of a login".to_owned()
+            }
+            None => return Ok(()),
+        };
+        Err(Refusal::new(RefusalKind::Malformed, format!("{why}; {LOG_IN_FIRST}")))
     }
 
     fn user_right(
@@ -83,6 +108,12 @@ impl ToolHandler {
             decided => decided,
         }
     }
+}
+
+/// A parameter with different values, such as one in the query and one in the form.
+fn ambiguous_parameter(form: &Form) -> Option<&'static str> {
+    let names = ["username", "password", "newPassword", "role", "resource", "action"];
+    names.into_iter().find(|name| form.values(name).any(|it| Some(it) != form.raw(name)))
 }
 
 fn admin_by_request() -> Refusal {
