@@ -3,6 +3,8 @@
 mod drafts;
 mod editor;
 mod languages;
+mod oidc;
+mod sign_ins;
 mod teams;
 mod transfers;
 
@@ -317,10 +319,9 @@ fn a_browser_keeps_a_bad_edit_through_failures_publishes_it_and_rolls_it_back() 
     browser.set_offline(false);
     browser.click("Review changes");
     browser.wait_for("[role=alert]", "not valid YAML: line 3");
-    browser.clear_cookies();
-    browser.click("Publish anyway");
-    browser.wait_for("#failure", "not signed in");
     browser.screenshot("config-review");
+    browser.clear_cookies();
+    browser.wait_for("h1", "Sign in");
     assert!(browser.take_errors().iter().all(|it| it.contains("Failed to load")));
 
     open_editor(&mut browser);

@@ -4,6 +4,10 @@
 //! cluster's behavior. A recorded value changes when all nodes that it concerns are configured
 //! with the same new one.
 
+pub mod deleted_namespaces;
+pub mod sign_outs;
+mod table;
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -49,7 +53,9 @@ pub fn is_record(id: &DataInfoId) -> bool {
             || *id == importer_id()
             || *id == first_user_id()
             || *id == history_forks_id()
-            || *id == nacos_tokens_id())
+            || *id == nacos_tokens_id()
+            || sign_outs::TABLE.has_id(id)
+            || deleted_namespaces::TABLE.has_id(id))
 }
 
 /// The id under which the signing key of Nacos is stored.

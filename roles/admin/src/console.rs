@@ -2,7 +2,7 @@
 //!
 //! Pages are rendered on the server from live queries. A small script refreshes them, reports an
 //! unreachable node, shows times in the browser's time zone, helps with editing, and keeps unsaved text and
-//! chosen files. Everything else works without it.
+//! chosen files. It also leaves a page whose sign-in has ended. Everything else works without it.
 //!
 //! Pages load nothing from other origins and have no inline scripts or styles, so names that
 //! clients chose are always plain text. The admin server authorizes console requests like any others.
@@ -46,8 +46,9 @@ use hyper::{Method, StatusCode};
 use maud::{DOCTYPE, Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rollcall_base::config::redaction::{redact_echo, redact_url};
+use rollcall_base::http::browser::is_from_browser;
 use rollcall_base::http::params::Params;
-use rollcall_base::http::reply::{ApiError, typed};
+use rollcall_base::http::reply::{ApiError, JSON, typed};
 use rollcall_io::http::{HttpResponse, RequestHead};
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::tools::{instance_id, namespace_name};
@@ -173,6 +174,8 @@ pub(crate) struct PageContext<'a> {
     /// The permissions of the user's key, if it has one.
     pub(crate) member: Option<&'a Member>,
     pub(crate) account: Option<&'a Account>,
+    /// Tells the user from all others. `None` without a credential.
+    pub(crate) user_tag: Option<u64>,
     /// How drafts and the history name the user. Empty without a credential.
     pub(crate) credential: &'a str,
     pub(crate) configs: &'a ConfigRights,
@@ -258,6 +261,12 @@ pub(crate) async fn sign_in_page(context: &PageContext<'_>, _: &ApiCall) -> Http
     sign_in_response(StatusCode::OK, context, None)
 }
 
+/// `/console/signed-in`: the tag of the user, or `null`. An open page compares it with its own.
+pub(crate) async fn signed_in(context: &PageContext<'_>, _: &ApiCall) -> HttpResponse {
+    let body = serde_json::json!({ "user": context.user_tag.map(|it| it.to_string()) });
+    with_security_headers(typed(JSON, body.to_string()), "no-store")
+}
+
 /// Renders the sign-in form after a failed attempt.
 pub(crate) fn sign_in_again(context: &PageContext<'_>, error: &ApiError) -> HttpResponse {
     sign_in_response(error.status(), context, Some(&message(error)))
@@ -281,7 +290,12 @@ pub(crate) fn rejection(
     head: &RequestHead,
     account: Option<&Account>,
 ) -> HttpResponse {
-    let is_denied = matches!(error, ApiError::Unauthorized { .. } | ApiError::Forbidden { .. });
+    let is_denied = match error {
+        ApiError::Unauthorized { .. } | ApiError::Forbidden { .. } => true,
+        // A browser sends no bearer token by itself, so a gateway has added it.
+        ApiError::TooManyAttempts { .. } => is_from_browser(&head.headers),
+        _ => false,
+    };
     if !is_denied || head.method != Method::GET {
         return failed_request(error, head);
     }
@@ -300,6 +314,19 @@ pub(crate) fn rejection(
 /// The error page for a request that was not admitted.
 pub(crate) fn failed_request(error: &ApiError, head: &RequestHead) -> HttpResponse {
     returning_to(error_page(error), return_target(head))
+}
+
+/// The error page for a name from a proxy that is not a user.
+pub(crate) fn unknown_user(error: &ApiError, head: &RequestHead, name: &str) -> HttpResponse {
+    let content = html! {
+        p { (message(error)) }
+        @if name.is_empty() { p { (text("sign_in.proxy_sent_nothing")) } }
+        @else { p { (sentence!("sign_in.proxy_sent", name = name)) } }
+    };
+    returning_to(
+        message_page(error.status(), text("frame.request_failed"), &content),
+        return_target(head),
+    )
 }
 
 /// The address of a request, or the overview if a link cannot repeat the request.
@@ -393,7 +420,14 @@ fn account_menu(context: &PageContext<'_>) -> Markup {
 
 /// Who is signed in and the sign-out button, or the sign-in link.
 fn account_links(context: &PageContext<'_>) -> Markup {
-    html! { @if let Some(account) = context.account {
+    let back = if context.is_form_result { ROOT.to_owned() } else { redact_url(context.page) };
+    let sign_in = context.account.map(|account| match account {
+        Account::Proxied(_) => "proxy",
+        Account::AdminToken | Account::Key(_) => "ticket",
+    });
+    html! { @if let Some(tag) = context.user_tag {
+        span #signed-in hidden data-user=(tag) data-through=[sign_in] data-page=(back) {}
+    } @if let Some(account) = context.account {
         @if password::owner(context).is_ok() { a #account href=(paths::PASSWORD) title=(text("frame.change_password")) { (callers::account(account)) } }
         @else { span #account title=(text("frame.signed_in")) { (callers::account(account)) } }
         @if !matches!(account, Account::Proxied(_)) { form method="post" action="/console/sign-out" { button.quiet { (text("frame.sign_out")) } } }
@@ -456,6 +490,7 @@ pub(crate) async fn script(_: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
         include_str!("console/live.js"),
         include_str!("console/times.js"),
         include_str!("console/forms.js"),
+        include_str!("console/sign_in.js"),
         include_str!("console/editor.js")
     );
     static_file("text/javascript; charset=utf-8", source)

@@ -7,6 +7,7 @@ pub mod config_checks;
 pub mod config_listens;
 pub mod dns_names;
 pub mod history;
+pub(crate) mod namespace_reuse;
 pub mod overrides;
 pub mod remote_names;
 pub mod settings;

@@ -1,5 +1,6 @@
 //! The admin HTTP server: it admits a request, calls its handler and records the outcome.
 
+mod admission;
 mod handler;
 mod own_password;
 pub(super) mod routes;
@@ -33,6 +34,7 @@ use super::auth::audit::AuditLog;
 use super::auth::config_store_rights::READ_DENIED;
 use super::auth::route_policy::{ConfigUse, RoutePolicy};
 use super::auth::tickets::Tickets;
+use super::auth::{public_names, user_header};
 use super::console::language::Language;
 use super::console::{self, Menu, RecentHistory};
 use super::metrics::{self, ResponseCounts};
@@ -41,6 +43,7 @@ use crate::config_store;
 use crate::operations::history;
 use crate::queries::scoped::ScopedNode;
 use crate::queries::{gather, survey};
+use admission::Admission;
 use routes::RouteMatch;
 
 /// The state shared by all admin ports of a node.
@@ -120,7 +123,9 @@ impl AdminServer {
             Err(_) if urgency == Urgency::Vital => None,
             signed_in => signed_in?,
         };
-        let with_secret = signed_in.as_ref().map_or(head, |it| &it.head);
+        let stripped = sign_in::without_authorization(head, route.path, urgency);
+        let with_secret =
+            signed_in.as_ref().map(|it| &it.head).or(stripped.as_ref()).unwrap_or(head);
         let checked =
             access::check(&self.access, route.policy, with_secret, peer, &self.node.meta());
         let grant = match checked {
@@ -129,14 +134,16 @@ impl AdminServer {
                     && console::denied_form::is_returned(&error, head, &self.access) =>
             {
                 self.on_rejected(role, head, peer, &error);
-                let context = AdmittedRoute { found, grant: Err(error) };
+                let context = AdmittedRoute { found, grant: Err(error), admission: None };
                 return Ok(Admitted::Here { context, urgency: RoutePolicy::READ.urgency });
             }
             Err(error) => return Err(console::denied_form::cause(error, head, &self.access)),
             Ok(grant) => grant,
         };
         reply::check_accept(&head.headers, route.produces)?;
-        let admitted_route = AdmittedRoute { found, grant: Ok(grant) };
+        let admission =
+            Admission::new(self, route.policy, &grant, (head, peer), signed_in.is_some());
+        let admitted_route = AdmittedRoute { found, grant: Ok(grant), admission };
         Ok(Admitted::Here { context: admitted_route, urgency })
     }
 
@@ -155,19 +162,41 @@ impl AdminServer {
         Ok(Admitted::Handoff(to_clients.clone()))
     }
 
-    /// Serves an admitted request. A failure becomes a JSON error or, in the console, an error
-    /// page.
-    async fn serve_admitted(
-        &self,
+    /// Serves an admitted request for as long as its credential is valid.
+    async fn serve_while_valid(
+        self: &Rc<Self>,
         role: Role,
         admitted_route: AdmittedRoute,
         request: HttpRequest,
     ) -> HttpResponse {
-        let AdmittedRoute { found, grant } = admitted_route;
-        let mut grant = match grant {
-            Ok(grant) => grant,
-            Err(error) => return console::denied_form::page(&error, &request),
+        let AdmittedRoute { found, grant, admission } = admitted_route;
+        let renewed = admission.as_ref().map(|it| it.renew(self));
+        let grant = match (renewed, grant) {
+            (Some(Ok(grant)), _) | (None, Ok(grant)) => grant,
+            (Some(Err(error)), _) => return self.reject(role, &request.head, request.peer, error),
+            (None, Err(error)) => return console::denied_form::page(&error, &request),
         };
+        // A change may end its own credential, and its caller must still get the result.
+        let Some(admission) = admission.filter(|_| !found.route.policy.is_change) else {
+            return self.serve_admitted(role, found, grant, request).await;
+        };
+        let (head, peer) = (request.head.clone(), request.peer);
+        let response = self.serve_admitted(role, found, grant, request).await;
+        match admission.renew(self) {
+            Ok(_) => admission.guard(Rc::clone(self), response).await,
+            Err(error) => self.reject(role, &head, peer, error),
+        }
+    }
+
+    /// Calls the handler of a request. A failure becomes a JSON error or, in the console, an error
+    /// page.
+    async fn serve_admitted(
+        &self,
+        role: Role,
+        found: RouteMatch,
+        mut grant: AdminGrant,
+        request: HttpRequest,
+    ) -> HttpResponse {
         let RouteMatch { route, capture } = found;
         let query = request.head.uri.query();
         let (params, malformed) =
@@ -212,7 +241,7 @@ impl AdminServer {
             entry.finish(&outcome, self.node.wall_ms());
         } else if let Err(error @ ApiError::Forbidden { .. }) = &outcome {
             let HttpRequest { head, peer, .. } = &call.request;
-            self.audit.log_rejection(role, head, *peer, error);
+            self.audit.log_rejection(role, head, *peer, error, || None);
         }
         if let Err(error) = &outcome {
             self.refuse(Protocol::Admin, call.request.peer, error);
@@ -235,11 +264,35 @@ impl AdminServer {
         ScopedNode::wrap(node, scope.unwrap_or_default())
     }
 
+    /// Records a request that was not admitted, and returns its response.
+    fn reject(
+        &self,
+        role: Role,
+        head: &RequestHead,
+        peer: SocketAddr,
+        error: ApiError,
+    ) -> HttpResponse {
+        self.on_rejected(role, head, peer, &error);
+        if head.method == Method::OPTIONS {
+            error.into_options()
+        } else if console::is_console_path(head.uri.path()) {
+            self.console_rejection(&error, head, peer)
+        } else if matches!(error, ApiError::NotFound { .. } | ApiError::MethodNotAllowed { .. }) {
+            self.with_port_hint(error.into_response())
+        } else {
+            error.into_response()
+        }
+    }
+
     /// Counts and logs a request that was not admitted.
     fn on_rejected(&self, role: Role, head: &RequestHead, peer: SocketAddr, error: &ApiError) {
         let is_for_clients = head.uri.path().starts_with("/v1/");
         let protocol = if is_for_clients { Protocol::V1 } else { Protocol::Admin };
-        self.audit.log_rejection(role, head, peer, error);
+        self.audit.log_rejection(role, head, peer, error, || {
+            let name = user_header::refused_name(&self.access, head, error)?;
+            public_names::admit(&self.access, &self.node.meta(), &name);
+            Some(name)
+        });
         self.refuse(protocol, peer, error);
     }
 
@@ -333,6 +386,7 @@ pub(super) struct AdmittedRoute {
     found: RouteMatch,
     /// An error if the request is a form that is only returned to its user.
     grant: Result<AdminGrant, ApiError>,
+    admission: Option<Admission>,
 }
 
 impl HttpService for AdminPort {
@@ -340,6 +394,9 @@ impl HttpService for AdminPort {
 
     fn prepare(&self, head: &RequestHead, peer: SocketAddr) -> Option<Preparation> {
         let (admin, given) = (&self.admin, bearer(&head.headers)?);
+        if !matches!(admin.signed_in(head, peer), Ok(None)) {
+            return None;
+        }
         access::prepare(&admin.access, given, peer, &admin.node.meta())
     }
 
@@ -355,17 +412,7 @@ impl HttpService for AdminPort {
             admin.admit(*role, head, peer)
         };
         admitted.map_err(|error| {
-            admin.on_rejected(*role, head, peer, &error);
-            let response = if head.method == Method::OPTIONS {
-                error.into_options()
-            } else if console::is_console_path(head.uri.path()) {
-                admin.console_rejection(&error, head, peer)
-            } else if matches!(error, ApiError::NotFound { .. } | ApiError::MethodNotAllowed { .. })
-            {
-                admin.with_port_hint(error.into_response())
-            } else {
-                error.into_response()
-            };
+            let response = admin.reject(*role, head, peer, error);
             admin.count(*role, &response);
             Box::new(response)
         })
@@ -394,14 +441,14 @@ impl HttpService for AdminPort {
         let response = if console::is_console_path(admitted_route.found.route.path) {
             let language = Language::of_request(&request.head.headers);
             // The box keeps this future out of that of an API request.
-            Box::pin(language.during_async(self.admin.serve_admitted(
+            Box::pin(language.during_async(self.admin.serve_while_valid(
                 self.role,
                 admitted_route,
                 request,
             )))
             .await
         } else {
-            self.admin.serve_admitted(self.role, admitted_route, request).await
+            self.admin.serve_while_valid(self.role, admitted_route, request).await
         };
         self.admin.count(self.role, &response);
         if is_powershell { powershell::with_readable_keys(response) } else { response }

@@ -34,13 +34,14 @@ pub(crate) struct AuditLog {
 
 impl AuditLog {
     /// Logs a rejected request: as a warning if its credentials or host name were the cause,
-    /// otherwise at debug level.
+    /// otherwise at debug level. `user` returns the name that a proxy has sent, if that was the cause.
     pub(crate) fn log_rejection(
         &self,
         role: Role,
         head: &RequestHead,
         peer: SocketAddr,
         error: &ApiError,
+        user: impl FnOnce() -> Option<String>,
     ) {
         let (method, path, status) = (&head.method, head.uri.path(), error.status().as_u16());
         let (ApiError::Unauthorized { why }
@@ -56,7 +57,8 @@ impl AuditLog {
             .or_insert_with(|| LogLimiter::new(REFUSAL_LOG_LINES, REFUSAL_LOG_PERIOD));
         if let Some(suppressed) = limiter.allow() {
             let params = truncated(format_params(&Params::from_query(head.uri.query())));
-            tracing::warn!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, asked = params, %peer, status, why, unsaid = suppressed, "HTTP request refused");
+            let user = user();
+            tracing::warn!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, asked = params, %peer, user, status, why, unsaid = suppressed, "HTTP request refused");
         }
     }
 }

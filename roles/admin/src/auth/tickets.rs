@@ -6,9 +6,10 @@
 //! request with a ticket  ──► authorized as if it carried the secret
 //! ```
 //!
-//! A ticket is valid on all nodes of a cluster, becomes invalid when its secret does, and does
+//! A ticket is valid on all nodes of a cluster, becomes invalid with its secret or its sign-out, and does
 //! not reveal the secret. One that is issued through a proxy ends with the origin of the sign-in.
 
+use std::cell::Cell;
 use std::fmt;
 use std::time::Duration;
 
@@ -16,13 +17,14 @@ use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, COOKIE, HeaderValue, ORIGIN};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use rollcall_base::config::MaskedString;
-use rollcall_base::http::access::{AccessPolicy, bearer};
+use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::ApiError;
 use rollcall_cluster::link::Secret;
 use rollcall_io::host::random_bytes;
 use rollcall_io::http::RequestHead;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::AccessKey;
+use rollcall_meta_core::cluster_settings::sign_outs::SignOuts;
 
 use super::access::VerifiedSecret;
 use super::form_origin::FormOrigin;
@@ -36,6 +38,8 @@ const PATH: &str = "/console";
 const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
 /// The key derivation label of ticket proofs.
 const PURPOSE: &str = "rollcall console";
+/// The key derivation label of the tags of users.
+const TAG_PURPOSE: &str = "rollcall console user";
 /// The key name in a ticket for `[admin] token`. No access key has this name.
 const TOKEN_KEY_NAME: &str = "";
 
@@ -71,9 +75,20 @@ pub(crate) struct SignIn {
     pub(crate) account: Account,
 }
 
+/// A valid ticket.
+pub(crate) struct Ticket {
+    /// Empty for the admin token.
+    pub(crate) key_name: Box<str>,
+    /// It also tells the sign-ins of one account apart.
+    pub(crate) expires_ms: u64,
+    credential: MaskedString,
+}
+
 /// Issues and verifies tickets.
 pub(crate) struct Tickets {
     root: Secret,
+    /// The expiry of the last ticket that this node has issued.
+    last_expiry_ms: Cell<u64>,
 }
 
 impl Tickets {
@@ -84,7 +99,10 @@ impl Tickets {
             let text = random_bytes::<32>().map(|byte| format!("{byte:02x}"));
             Secret::new(text.concat().as_bytes()).expect("the length is valid for a secret")
         };
-        Self { root: access.root_secret.clone().unwrap_or_else(random_secret) }
+        Self {
+            root: access.root_secret.clone().unwrap_or_else(random_secret),
+            last_expiry_ms: Cell::default(),
+        }
     }
 
     /// The cookie for a credential, or `None` if that is neither the token nor an access key.
@@ -111,6 +129,10 @@ impl Tickets {
         let expires_ms = now_ms
             + u64::try_from(LIFETIME.as_millis())
                 .expect("the ticket lifetime in milliseconds fits in u64");
+        let taken_ms =
+            SignOuts::of(meta_state, key_name).latest_ms().max(self.last_expiry_ms.get());
+        let expires_ms = expires_ms.max(taken_ms.saturating_add(1));
+        self.last_expiry_ms.set(expires_ms);
         let proof = self.proof(credential, expires_ms);
         let key_name = utf8_percent_encode(key_name, NON_ALPHANUMERIC);
         let origin = match origin {
@@ -130,7 +152,8 @@ impl Tickets {
         HeaderValue::from_static("rollcall=; Path=/console; Max-Age=0; HttpOnly; SameSite=Strict")
     }
 
-    /// Returns `None` if the request has no valid ticket, or has a bearer token.
+    /// Returns `None` if the request has no valid ticket. A ticket replaces the `Authorization` header, which a
+    /// gateway may have added for its own purposes.
     pub(crate) fn redeem(
         &self,
         head: &RequestHead,
@@ -138,29 +161,47 @@ impl Tickets {
         meta_state: &MetaState,
         now_ms: u64,
     ) -> Option<SignIn> {
-        if !is_ticket_path(head.uri.path())
-            || bearer(&head.headers).is_some()
-            || check_form(head, access).is_err()
-        {
+        if !is_ticket_path(head.uri.path()) || check_form(head, access).is_err() {
             return None;
         }
-        let (credential, account) = tickets(&head.headers).find_map(|ticket| {
+        let ticket = self.valid(&head.headers, access, meta_state, now_ms).next()?;
+        let account = match &*ticket.key_name {
+            TOKEN_KEY_NAME => Account::AdminToken,
+            name => Account::Key(name.into()),
+        };
+        Some(SignIn { head: with_bearer(head, ticket.credential.reveal())?, account })
+    }
+
+    /// The valid tickets among the cookies of a request.
+    pub(crate) fn valid(
+        &self,
+        headers: &HeaderMap,
+        access: &AccessPolicy,
+        meta_state: &MetaState,
+        now_ms: u64,
+    ) -> impl Iterator<Item = Ticket> {
+        tickets(headers).filter_map(move |ticket| {
             let mut parts = ticket.split('.');
             let (expires_ms, proof, key_name) = (parts.next()?, parts.next()?, parts.next()?);
             let expires_ms = expires_ms.parse().ok().filter(|expires_ms| *expires_ms > now_ms)?;
             let key_name = percent_decode_str(key_name).decode_utf8().ok()?;
-            let (credentials, account) = match &*key_name {
-                TOKEN_KEY_NAME => (Vec::from_iter(access.token.clone()), Account::AdminToken),
-                name => {
-                    (key_credentials(name, access, meta_state, now_ms), Account::Key(name.into()))
-                }
+            let credentials = match &*key_name {
+                TOKEN_KEY_NAME => Vec::from_iter(access.token.clone()),
+                name => key_credentials(name, access, meta_state, now_ms),
             };
-            credentials
+            let credential = credentials
                 .into_iter()
-                .find(|it| MaskedString::new(self.proof(it.reveal(), expires_ms)).matches(proof))
-                .zip(Some(account))
-        })?;
-        Some(SignIn { head: with_bearer(head, credential.reveal())?, account })
+                .find(|it| MaskedString::new(self.proof(it.reveal(), expires_ms)).matches(proof))?;
+            let has_ended = SignOuts::of(meta_state, &key_name).has_ended(expires_ms);
+            (!has_ended).then(|| Ticket { key_name: key_name.into(), expires_ms, credential })
+        })
+    }
+
+    /// A number that tells a user from all others, also from an earlier one with the same name. It is no secret.
+    pub(crate) fn user_tag(&self, name: &str, key: Option<&AccessKey>) -> u64 {
+        let generation = key.map(|it| it.generation().to_le_bytes().to_vec());
+        let tag = self.root.derive(TAG_PURPOSE, &[name.into(), generation.unwrap_or_default()]);
+        tag.iter().take(8).fold(0, |tag, byte| tag << 8 | u64::from(*byte))
     }
 
     fn proof(&self, credential: &str, expires_ms: u64) -> String {
@@ -201,6 +242,11 @@ fn is_same(secret: Option<&MaskedString>, credential: &str) -> bool {
     secret.is_some_and(|secret| secret.matches(credential))
 }
 
+/// Whether a request has a ticket, which may be invalid.
+pub(crate) fn has_ticket(headers: &HeaderMap) -> bool {
+    tickets(headers).next().is_some()
+}
+
 fn tickets(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     cookies(headers, COOKIE_NAME)
 }
@@ -211,8 +257,9 @@ pub(crate) fn cookies<'a>(
     name: &'static str,
 ) -> impl Iterator<Item = &'a str> {
     let cookies = headers.get_all(COOKIE).iter();
-    let cookies = cookies.filter_map(|cookies| cookies.to_str().ok());
-    let pairs = cookies.flat_map(|cookies| cookies.split(';'));
+    // The cookies of other applications on this host may have any bytes.
+    let pairs = cookies.flat_map(|cookies| cookies.as_bytes().split(|byte| *byte == b';'));
+    let pairs = pairs.filter_map(|pair| str::from_utf8(pair).ok());
     pairs.filter_map(move |pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
@@ -230,8 +277,7 @@ pub(crate) fn check_form(head: &RequestHead, access: &AccessPolicy) -> Result<()
         Some(_) => ticket.ends_with(&suffix),
         None => is_own,
     };
-    let has_ticket = tickets(&head.headers).next().is_some();
-    if (is_own || has_ticket) && tickets(&head.headers).all(is_from_here) {
+    if (is_own || has_ticket(&head.headers)) && tickets(&head.headers).all(is_from_here) {
         Ok(())
     } else {
         Err(ApiError::Forbidden {
@@ -248,6 +294,7 @@ fn origin_suffix(origin: &str) -> String {
 #[cfg(test)]
 mod tests {
     use hyper::Method;
+    use rollcall_base::http::access::bearer;
 
     use super::*;
 

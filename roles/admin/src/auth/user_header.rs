@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use hyper::header::{FORWARDED, HeaderName};
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::ApiError;
+use rollcall_core::limits;
 use rollcall_io::http::{RequestHead, ViaProxy};
 use rollcall_meta_core::auth::ANONYMOUS;
 
@@ -40,6 +41,17 @@ pub(crate) fn find<'a>(
     };
     (is_from_proxy && is_ticket_path(head.uri.path()) && head.headers.contains_key(header))
         .then_some(header)
+}
+
+/// The name that the proxy has sent, if `error` is its refusal. It is cut to a length that any user's name fits in.
+pub(crate) fn refused_name(
+    policy: &AccessPolicy,
+    head: &RequestHead,
+    error: &ApiError,
+) -> Option<String> {
+    let header = policy.console_user_header.as_ref().filter(|_| *error == UNKNOWN_USER)?;
+    let name = head.headers.get(header)?.as_bytes();
+    Some(String::from_utf8_lossy(&name[..name.len().min(limits::NAME_BYTES_MAX)]).into_owned())
 }
 
 /// The sign-in of the user in a header that [`find`] has returned.

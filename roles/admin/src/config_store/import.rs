@@ -18,7 +18,7 @@ use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 use super::{ConfigEditor, invalid};
 use crate::auth::config_store_rights::ConfigRights;
 use crate::node::{AdminNode, check_supported};
-use crate::operations::settings;
+use crate::operations::{namespace_reuse, settings};
 use writer::ImportWriter;
 
 pub use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
@@ -143,6 +143,8 @@ pub(crate) async fn create_namespaces(
     check_namespaces(node, rights, wanted)?;
     let mut created = Vec::new();
     for (id, info) in wanted {
+        let prepared = namespace_reuse::before_creation(node, id).await;
+        prepared.map_err(|error| ApiError::Unavailable { why: error.to_string() })?;
         let is_new = Cell::new(false);
         let decide = |state: &MetaState| {
             is_new.set(is_missing(state, id));

@@ -11,7 +11,7 @@ use rollcall_protocol::nacos::tools::{instance_id, namespace_name};
 
 use super::namespaces::Namespace;
 use super::{Frame, PageContext, link, paths, redirect};
-use crate::auth::tickets::{Account, cookies};
+use crate::auth::tickets::cookies;
 
 const COOKIE_NAME: &str = "rollcall-namespace";
 const ATTRIBUTES: &str = "Path=/console; HttpOnly; SameSite=Strict";
@@ -74,9 +74,5 @@ fn spelling(context: &PageContext<'_>) -> Option<Namespace> {
 
 /// The start of the cookie's value, which differs for each user.
 fn owner(context: &PageContext<'_>) -> String {
-    match context.account.map(Account::key_name) {
-        Some(Some(name)) => format!("key.{}.", utf8_percent_encode(name, NON_ALPHANUMERIC)),
-        Some(None) => "token.".to_owned(),
-        None => "guest.".to_owned(),
-    }
+    format!("{}.", context.user_tag.unwrap_or_default())
 }

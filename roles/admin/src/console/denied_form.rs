@@ -12,7 +12,7 @@ use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
 
 use super::texts::{message, sentence, text};
 use super::{ROOT, SIGN_IN, error_page, is_console_path, message_page};
-use crate::auth::tickets::check_form;
+use crate::auth::tickets::{check_form, has_ticket};
 
 /// The fields that a user has not typed.
 const HIDDEN: [&str; 6] = ["md5", "base", "origin", "release", "reviewed", "revision"];
@@ -29,20 +29,26 @@ pub(crate) fn is_returned(error: &ApiError, head: &RequestHead, access: &AccessP
         && is_console_path(head.uri.path())
         && head.uri.path() != SIGN_IN
         && check_form(head, access).is_ok()
-        && !head.headers.contains_key(AUTHORIZATION)
+        && !relies_on_authorization(head)
         && length.is_some_and(|it| it <= limits::HTTP_BODY_BYTES_MAX)
 }
 
 /// The error to show for a rejected request. If a form's ticket did not count because of its origin, that is the cause.
 pub(crate) fn cause(error: ApiError, head: &RequestHead, access: &AccessPolicy) -> ApiError {
-    let is_denied_form = matches!(error, ApiError::Forbidden { .. })
-        && is_console_path(head.uri.path())
-        && head.headers.contains_key(ORIGIN)
-        && !head.headers.contains_key(AUTHORIZATION);
+    let is_denied_form =
+        matches!(error, ApiError::Unauthorized { .. } | ApiError::Forbidden { .. })
+            && is_console_path(head.uri.path())
+            && head.headers.contains_key(ORIGIN)
+            && !relies_on_authorization(head);
     match check_form(head, access) {
         Err(cause) if is_denied_form => cause,
         _ => error,
     }
+}
+
+/// Beside a ticket, the header is a gateway's.
+fn relies_on_authorization(head: &RequestHead) -> bool {
+    head.headers.contains_key(AUTHORIZATION) && !has_ticket(&head.headers)
 }
 
 /// The error, with a form that repeats the request. It shows nothing that the node stores.

@@ -1,10 +1,12 @@
 // The forms for configuration entries. They are sent in the background, so their text and files stay on
 // the page after a review or a failure.
 'use strict';
-/* global translate */
+/* global hasSignInEnded, translate */
 
-// Tabs that are open during an upgrade have stored text under this prefix.
 const UNSAVED_PREFIX = 'draft ';
+const pageUser = document.getElementById('signed-in')?.dataset.user;
+// The next user of the tab must not get this user's text.
+const ownPrefix = `${UNSAVED_PREFIX}${pageUser} `;
 const STORE_DELAY_MS = 500;
 const SUBMIT_TIMEOUT_MS = 90000;
 
@@ -71,6 +73,13 @@ function withStorage(use) {
   }
 }
 
+// Unsaved text may hold passwords.
+function removeUnsaved(isKept = () => false) {
+  withStorage(storage => Object.keys(storage)
+    .filter(name => name.startsWith(UNSAVED_PREFIX) && !isKept(name))
+    .forEach(name => storage.removeItem(name)));
+}
+
 let storeTimer = null;
 
 function cancelStore() {
@@ -83,7 +92,7 @@ function guardEditor(form) {
   const fields = () => Object.fromEntries(new FormData(form));
   const snapshot = () => JSON.stringify(fields());
   const { namespace, group, dataId, release } = fields();
-  const name = UNSAVED_PREFIX + (dataId && [namespace, group, dataId].join('/')) + (release ? `/${release}` : '');
+  const name = ownPrefix + (dataId && [namespace, group, dataId].join('/')) + (release ? `/${release}` : '');
   const [review, restored] = ['review', 'restored'].map(id => document.getElementById(id));
   let saved = snapshot();
 
@@ -99,7 +108,7 @@ function guardEditor(form) {
     const unsaved = snapshot();
     withStorage(storage => {
       storage.removeItem(name);
-      if (unsaved !== saved) {
+      if (pageUser && unsaved !== saved) {
         storage.setItem(name, unsaved);
       }
     });
@@ -126,7 +135,7 @@ function guardEditor(form) {
   });
   ['visibilitychange', 'pagehide'].forEach(type => addEventListener(type, () => storeTimer && store()));
   addEventListener('beforeunload', event => {
-    if (snapshot() !== saved) {
+    if (snapshot() !== saved && !hasSignInEnded) {
       event.preventDefault();
     }
   });
@@ -179,13 +188,18 @@ function trackSelection(all) {
   addEventListener('pageshow', show);
 }
 
+if (pageUser) {
+  removeUnsaved(name => name.startsWith(ownPrefix));
+}
+// Otherwise the browser suggests what was typed, and restores it after Back, for any user.
+document.querySelectorAll('form[method=post] :is(textarea, input:not([type]), [type=text]):not([autocomplete])')
+  .forEach(field => { field.autocomplete = 'off'; });
 document.querySelectorAll('form.batch').forEach(guardBatch);
 document.querySelectorAll('form.selection #all').forEach(trackSelection);
 document.querySelector('form.batch [type=file]')?.addEventListener('change', checkUploadSize);
 document.querySelector('form.export')?.addEventListener('input', removePreview);
 document.querySelectorAll('form.editor').forEach(guardEditor);
-// Unsaved text may hold passwords.
-document.querySelector('form[action$="/sign-out"]')?.addEventListener('submit', () => withStorage(storage => {
+document.querySelector('form[action$="/sign-out"]')?.addEventListener('submit', () => {
   cancelStore();
-  Object.keys(storage).filter(name => name.startsWith(UNSAVED_PREFIX)).forEach(name => storage.removeItem(name));
-}));
+  removeUnsaved();
+});

@@ -16,6 +16,7 @@ use rollcall_base::http::time::utc;
 use rollcall_cluster::history::{self, HistoryEntry, HistoryFilter, HistoryPage};
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::cluster_settings::deleted_namespaces::DeletedNamespaces;
 use rollcall_protocol::model::names::Name;
 
 use crate::node::AdminNode;
@@ -52,15 +53,18 @@ pub async fn json_for_client(
     filter: HistoryFilter,
 ) -> Result<String, String> {
     let mut history = search(node, filter.clone()).await?;
-    hide_callers(&mut history.page, &filter);
+    restrict(node, &mut history.page, &filter);
     Ok(history.to_json())
 }
 
-/// Removes what needs an admin role: the connections of other clients, and who gave a command.
-fn hide_callers(page: &mut HistoryPage, filter: &HistoryFilter) {
+/// Removes what needs an admin role: the connections of other clients, who gave a command, and the changes
+/// from before the deletion of a namespace.
+fn restrict(node: &dyn AdminNode, page: &mut HistoryPage, filter: &HistoryFilter) {
+    let deleted = DeletedNamespaces::of(&node.meta());
     page.entries.retain_mut(|entry| {
         (entry.client, entry.by, entry.detail) = (None, None, None);
         filter.selects_address(&entry.address, None)
+            && deleted.cut(entry.service.instance_id()).is_none_or(|cut| entry.at_ms > cut.at_ms)
     });
 }
 
@@ -82,7 +86,7 @@ pub(crate) async fn search(
     if let Some(scope) = node.scope() {
         // A search for one service has no scope, and also finds names that differ beyond the length limit.
         page.entries.retain(|it| scope.sees_addresses(&it.service));
-        hide_callers(&mut page, &filter);
+        restrict(node, &mut page, &filter);
     }
     // The files may hold details that were stored unredacted.
     for entry in &mut page.entries {

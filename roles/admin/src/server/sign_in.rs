@@ -4,22 +4,25 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use hyper::Method;
-use hyper::header::{HeaderValue, SET_COOKIE};
+use hyper::header::{AUTHORIZATION, HeaderValue, SET_COOKIE};
 use rollcall_base::config::MaskedString;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
+use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead, Urgency};
+use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{AccessKey, AdminRole};
+use rollcall_meta_core::cluster_settings::sign_outs::SignOuts;
 
 use super::{AdminServer, menu};
 use crate::api::ApiCall;
 use crate::auth::form_origin::FormOrigin;
 use crate::auth::login::Login;
 use crate::auth::route_policy::RoutePolicy;
-use crate::auth::tickets::{Account, SignIn, Tickets, check_form, with_bearer};
+use crate::auth::tickets::{Account, SignIn, Ticket, Tickets, check_form, with_bearer};
 use crate::auth::{access, user_header};
 use crate::console::language::Language;
 use crate::console::{self, ConsoleUser, PageContext, chosen_namespace};
+use crate::operations::settings;
 
 const INVALID_SECRET: &str = "wrong name or password";
 /// The name under which password managers have stored what they send as `secret`.
@@ -54,7 +57,10 @@ impl AdminServer {
                 console::rejection(error, head, signed_in.map(|it| it.account).as_ref())
             }
             // The sign-in page cannot help a proxy's user.
-            Err(_) => console::failed_request(error, head),
+            Err(_) => match user_header::refused_name(&self.access, head, error) {
+                Some(name) => console::unknown_user(error, head, &name),
+                None => console::failed_request(error, head),
+            },
         })
     }
 
@@ -76,11 +82,18 @@ impl AdminServer {
             history: &self.history,
             user,
             account: call.account.as_ref(),
+            user_tag: self.user_tag(call),
             credential: &call.credential,
             configs: &call.configs,
             requires_keys: self.access.requires_keys,
             now_ms: self.node.wall_ms(),
         }
+    }
+
+    fn user_tag(&self, call: &ApiCall) -> Option<u64> {
+        let name = Some(&*call.credential).filter(|it| !it.is_empty())?;
+        let key = call.member.as_ref().and_then(|_| AccessKey::find(&self.node.meta(), name));
+        Some(self.tickets.user_tag(name, key.as_ref()))
     }
 
     /// `/console/sign-in` with the form fields `username`, `password` and `next`. In place of the first two,
@@ -119,12 +132,14 @@ impl AdminServer {
     ) -> Result<Option<MaskedString>, Duration> {
         let field = |name| form.raw(name).unwrap_or_default();
         let (name, password) = (field("username").trim(), field("password"));
-        let is_unnamed = name.is_empty()
-            || name == PLACEHOLDER_NAME && AccessKey::find(&self.node.meta(), name).is_none();
         let secret = match form.value("secret") {
             Some(secret) => secret,
-            None if is_unnamed => password.trim(),
-            None => return Login { name, password, peer }.check(&*self.node, &self.access).await,
+            None if name.is_empty() => password.trim(),
+            // The response must not depend on whether a user has the placeholder as its name.
+            None => match (Login { name, password, peer }).check(&*self.node, &self.access).await {
+                Ok(None) if name == PLACEHOLDER_NAME => password.trim(),
+                checked => return checked,
+            },
         };
         let preparation = access::prepare(&self.access, secret, peer, &self.node.meta());
         if let Some(preparation) = preparation {
@@ -154,12 +169,42 @@ impl AdminServer {
     }
 }
 
-/// `/console/sign-out`.
+/// A copy of a request without its `Authorization` header, if the route is one on which signing in depends. Those
+/// need no credentials, and the token of a gateway must not count as a guess.
+pub(super) fn without_authorization(
+    head: &RequestHead,
+    route_path: &str,
+    urgency: Urgency,
+) -> Option<RequestHead> {
+    let is_for_sign_in = urgency == Urgency::Vital && console::is_console_path(route_path);
+    (is_for_sign_in && head.headers.contains_key(AUTHORIZATION)).then(|| {
+        let mut head = head.clone();
+        head.headers.remove(AUTHORIZATION);
+        head
+    })
+}
+
+/// `/console/sign-out`. If it fails, the browser keeps its ticket, so that the user can try again.
 pub(super) async fn sign_out(
     admin: &AdminServer,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
-    check_form(&call.request.head, &admin.access)?;
+    let (node, head) = (&*admin.node, &call.request.head);
+    check_form(head, &admin.access)?;
+    let now_ms = node.wall_ms();
+    let tickets =
+        Vec::from_iter(admin.tickets.valid(&head.headers, &admin.access, &node.meta(), now_ms));
+    for Ticket { key_name, expires_ms, .. } in tickets {
+        let end =
+            |state: &MetaState| Ok(Ok(SignOuts::command(state, &key_name, expires_ms, now_ms)));
+        let ended =
+            settings::change(node, end).await.unwrap_or_else(|error| Err(error.to_string()));
+        ended.map_err(|cause| ApiError::Unavailable {
+            why: format!(
+                "the sign-out is not confirmed, so you may still be signed in; try again: {cause}"
+            ),
+        })?;
+    }
     let mut response = console::redirect("");
     response.headers_mut().insert(SET_COOKIE, Tickets::clear_cookie());
     chosen_namespace::forget(&mut response);

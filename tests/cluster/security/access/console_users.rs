@@ -1,9 +1,12 @@
 //! Users, roles and passwords in the console.
 
+mod namespace_reuse;
+mod sign_outs;
+
 use std::net::SocketAddr;
 
 use rollcall_tests::access::{Key, run_access_ok};
-use rollcall_tests::{Options, Rollcall, http};
+use rollcall_tests::{Options, Rollcall, eventually, http};
 use serde_json::json;
 
 use super::grpc_client;
@@ -194,5 +197,97 @@ fn the_user_header_counts_from_an_http_proxy_and_not_through_a_tcp_proxy() {
     assert_eq!([status("", ""), status("", "X-Forwarded-For: 192.0.2.9\r\n")], [200; 2]);
     for client in ["192.0.2.9", "127.0.0.1"] {
         assert_eq!(status(&format!("PROXY TCP4 {client} 127.0.0.1 1 2\r\n"), ""), 303);
+    }
+}
+
+#[test]
+fn the_cookies_and_the_token_of_a_gateway_neither_end_a_sign_in_nor_count_as_guesses() {
+    const TOKEN: &str = "correct-horse-battery";
+    let options = Options::cores(1).set("access.first_password", ADMIN_PASSWORD);
+    let node = Rollcall::with(options.set("admin.token", TOKEN));
+    let Console { address, cookie } =
+        Console::sign_in(&node, "nacos", ADMIN_PASSWORD).expect("the first user");
+
+    for number in 0..10 {
+        for given in [
+            format!("Bearer opaque-{number}"),
+            format!("Bearer nacos:{number}"),
+            "Basic YTpi".into(),
+        ] {
+            let gateway = format!("User-Agent: Mozilla/5.0\r\nAuthorization: {given}\r\n");
+            assert_eq!(
+                http::request_with(address, "GET", "/console/sign-in", &gateway).status,
+                200
+            );
+            let headers =
+                format!("{gateway}Cookie: city=杭州; {cookie}; rollcall-language=zh-CN\r\n");
+            assert_page(
+                &http::request_with(address, "GET", "/console/users", &headers),
+                200,
+                "登出",
+            );
+        }
+    }
+
+    for (name, password) in [("", TOKEN), ("nacos", ADMIN_PASSWORD)] {
+        assert!(Console::sign_in(&node, name, password).is_some(), "{name}");
+    }
+}
+
+#[test]
+fn an_opaque_id_from_a_proxy_is_named_and_can_be_a_user_but_a_secret_cannot() {
+    const ID: &str = "AAAAAAAAAAAAAAAAAAAAAIkzqFVrSaSaFHy782bbtaQ";
+    let options = Options::cores(1).set("access.first_password", ADMIN_PASSWORD);
+    let options =
+        options.set("access.trusted_proxies", "127.0.0.1").set("admin.trust_loopback", true);
+    let mut node = Rollcall::with(options.set("access.console_user_header", "X-Remote-User"));
+    let visit = |node: &Rollcall, name: &str| {
+        let headers = format!("User-Agent: Mozilla/5.0\r\nX-Remote-User: {name}\r\n");
+        http::request_with(node.addresses.session, "GET", "/console/services", &headers)
+    };
+    let secret = Key::add(&node, "program", &["--subscribe", "*"]).secret;
+
+    assert_eq!(visit(&node, &secret).status, 403);
+    assert_page(&visit(&node, "<b>张三"), 403, "<code>&lt;b&gt;张三</code>");
+    assert!(!visit(&node, &"x".repeat(3_000)).body.contains(&"x".repeat(2_000)));
+    assert_page(&visit(&node, ID), 403, ID);
+    eventually("the log names the id", || node.log().concat().contains(ID));
+    assert!(!node.log().concat().contains(&secret));
+
+    let mut admin = Console::sign_in(&node, "nacos", ADMIN_PASSWORD).expect("the first user");
+    let refused = admin.post("users/add", &format!("user=id-of.{secret}&{}", twice("hush-1")));
+    assert!(
+        refused.status >= 400 && refused.body.contains("must not contain a secret"),
+        "{refused:?}"
+    );
+    Key::add(&node, ID, &["--subscribe", "*"]);
+    node.kill();
+    node.restart();
+    assert_page(&visit(&node, ID), 200, ID);
+    admin.change("users/remove", &format!("user={ID}"));
+    assert_page(&admin.get("operators"), 200, &format!("user={ID}"));
+}
+
+#[test]
+fn the_answers_to_wrong_passwords_do_not_show_whether_a_user_exists() {
+    let answers = |name: &str, is_in_console: bool| {
+        let (node, _) = node_with_a_team();
+        let mut guesser = Console { address: node.addresses.session, cookie: "a=b".to_owned() };
+        let mut guess = |name: &str, number| match is_in_console {
+            true => {
+                guesser.post("sign-in", &format!("username={name}&password=guess-{number}")).status
+            }
+            false => {
+                let headers = user(name, &format!("guess-{number}")).bearer();
+                http::request_with(node.addresses.session, "GET", "/api/cluster", &headers).status
+            }
+        };
+        assert!((0..50).any(|number| guess(name, number) == 429), "{name}");
+        // The block is for the name, whoever has it.
+        ["nacos", "nobody"].map(|other| guess(other, 0))
+    };
+
+    for is_in_console in [true, false] {
+        assert_eq!(["ann", "bob"].map(|name| answers(name, is_in_console)), [[401; 2]; 2]);
     }
 }

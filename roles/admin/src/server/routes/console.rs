@@ -114,6 +114,7 @@ fn pages() -> Vec<PartialRoute> {
         vital("/", console::redirect_to_overview),
         vital("/console/sign-in", rendering(console::sign_in_page)),
         vital("/console/sign-in", AdminServer::sign_in).method(Method::POST),
+        vital("/console/signed-in", rendering(console::signed_in)),
         vital(language_switch::PATH, language_switch::choose),
         vital("/console/style.css", console::style),
         vital("/console/live.js", console::script),
