@@ -6,7 +6,6 @@ pub(super) mod config_store_rights;
 pub(super) mod form_origin;
 pub(super) mod login;
 pub(super) mod member;
-pub(super) mod public_names;
 pub(super) mod route_policy;
 pub(super) mod tickets;
 pub(super) mod user_header;

@@ -9,5 +9,6 @@ pub mod dns_names;
 pub mod history;
 pub(crate) mod namespace_reuse;
 pub mod overrides;
+pub(crate) mod public_names;
 pub mod remote_names;
 pub mod settings;

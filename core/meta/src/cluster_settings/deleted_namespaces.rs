@@ -5,7 +5,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::table::{Rows, Table, row_key};
-use crate::{MetaCommand, MetaState, limits, namespaces};
+use crate::{MetaCommand, MetaState, limits};
+use rollcall_protocol::model::names::DataInfoId;
 
 pub(super) const TABLE: Table<HistoryCut> = Table::new("namespaces.deleted.");
 
@@ -39,14 +40,15 @@ impl DeletedNamespaces {
         cut_command(settings, namespace, now_ms, settings.configs().has_namespace(namespace))
     }
 
-    /// The command that must precede the creation of a namespace, if its id was deleted. Clients may have
-    /// used the id since.
+    /// The command that must precede the creation of the namespace with this stored id, if it was deleted.
+    /// Clients may have used it since.
     pub fn before_creation(
         settings: &MetaState,
-        namespace: &str,
+        id: &DataInfoId,
         now_ms: u64,
     ) -> Option<MetaCommand> {
-        let was_deleted = match settings.provided(&namespaces::id(namespace)) {
+        let namespace = id.data_id();
+        let was_deleted = match settings.provided(id) {
             Some(stored) => stored.value.is_none(),
             None => TABLE.row(settings, namespace).is_some(),
         };

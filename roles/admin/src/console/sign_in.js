@@ -2,7 +2,7 @@
 'use strict';
 /* exported hasSignInEnded */
 
-const SIGN_IN_CHECK_INTERVAL_MS = 750;
+const SIGN_IN_CHECK_INTERVAL_MS = 500;
 const SIGN_IN_CHECK_TIMEOUT_MS = 4000;
 // The response to a form may bring the next ticket, as after a change of the password.
 const FORM_RESPONSE_WAIT_MS = 10000;

@@ -5,12 +5,12 @@
 use std::convert::Infallible;
 
 use rollcall_core::gateway::stored::WriteStep;
-use rollcall_meta_core::MetaState;
 use rollcall_meta_core::cluster_settings::deleted_namespaces::DeletedNamespaces;
 use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigStore, ConfigWrite, DEFAULT_NAMESPACE,
     DraftChange,
 };
+use rollcall_meta_core::{MetaState, namespaces};
 
 use super::settings::{self, UpdateError};
 use crate::node::AdminNode;
@@ -41,8 +41,9 @@ pub(crate) async fn before_creation(
     namespace: &str,
 ) -> Result<(), UpdateError> {
     settings::catch_up(node).await?;
-    let cut =
-        |state: &MetaState| DeletedNamespaces::before_creation(state, namespace, node.wall_ms());
+    let cut = |state: &MetaState| {
+        DeletedNamespaces::before_creation(state, &namespaces::id(namespace), node.wall_ms())
+    };
     if cut(&node.meta()).is_none() {
         return Ok(());
     }
