@@ -19,19 +19,20 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use rollcall_admin::{Pending, ProposalError, ProposalOutcome, QueryError};
 use rollcall_base::config::Config;
+use rollcall_base::config::redaction::register_public_name;
 use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_core::gateway::stored::StoredWriter;
 use rollcall_core::limits;
 use rollcall_core::worker::ToCore;
 use rollcall_io::executor::rt;
 use rollcall_io::host;
-use rollcall_meta_core::auth::is_access_id;
+use rollcall_meta_core::auth::{AccessKey, is_access_id};
 use rollcall_meta_core::cluster::ClusterId;
 use rollcall_meta_core::config_store::{ConfigCommand, ConfigKey, ConfigStore};
 use rollcall_meta_core::memory::ConfigMemory;
 use rollcall_meta_core::state::InstanceMemory;
 use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
-use rollcall_protocol::model::names::CoreId;
+use rollcall_protocol::model::names::{CoreId, DataInfoId};
 use rollcall_protocol::support::backoff::Backoff;
 use rollcall_protocol::support::budget::MemoryBudget;
 use rollcall_raft::store::{HistoryError, HistoryReader, SettingsStore};
@@ -94,6 +95,12 @@ impl UnsavedCommands {
     }
 }
 
+/// Lets the log show the names of keys that have the shape of a secret.
+fn register_key_names<'a>(ids: impl IntoIterator<Item = &'a DataInfoId>) {
+    let keys = ids.into_iter().filter(|id| AccessKey::is_key_id(id));
+    keys.for_each(|id| register_public_name(id.data_id()));
+}
+
 impl AdminSettings {
     /// `state` is the content of `store`.
     pub(crate) fn new(
@@ -104,6 +111,7 @@ impl AdminSettings {
         budget: Arc<MemoryBudget>,
         config: &Config,
     ) -> Self {
+        register_key_names(state.all_provided().map(|(id, _)| id));
         let store = Arc::new(Mutex::new(store));
         let mut memory = ConfigMemory::new(budget, state.configs().memory_bytes());
         memory.set_values(&state, config_feeds.len());
@@ -192,6 +200,7 @@ impl AdminSettings {
     pub(crate) fn advance_to(&self, state: MetaState) {
         // This also builds the index of the values, so no core has to.
         self.charge_values(&state);
+        register_key_names(state.all_provided().map(|(id, _)| id));
         self.cores.broadcast(|| {
             ToCore::Replace(Box::new(state.clone().with_configs(ConfigStore::default())))
         });
@@ -454,6 +463,7 @@ impl AdminSettings {
         self.charge_values(&self.state());
         let replies = self.cores.request_all(|ticket| ToCore::Apply(ticket, command.clone()));
         if command.value_id().is_some_and(is_access_id) {
+            register_key_names(command.value_id());
             self.keys_version.update(|version| version + 1);
             // No later write may overtake this, or a revoked key could read it.
             self.send_configs(Some(&Arc::default()), |_, _| false);

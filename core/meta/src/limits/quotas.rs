@@ -24,6 +24,15 @@ pub const QUOTA_NAMESPACES: ValueAmount = ValueAmount { count: 10_000, bytes: 20
 pub const QUOTA_KEYS: ValueAmount = ValueAmount { count: ACCESS_KEYS_MAX, bytes: 64 << 20 };
 /// The quota of the cluster's own records and settings.
 pub const QUOTA_RECORDS: ValueAmount = ValueAmount { count: 10_000, bytes: 16 << 20 };
+/// The number of stored values over which a record with a row for each name is spread. It determines their ids.
+pub const RECORD_TABLE_PARTS: u64 = 64;
+/// The sign-outs that are kept for one account. One more ends all its sign-ins up to the oldest of them. Those of
+/// [`ACCESS_KEYS_MAX`] keys take half of [`QUOTA_RECORDS`].
+pub const SIGN_OUTS_MAX: usize = 50;
+/// A sign-out is kept for this long after its sign-in has expired, for nodes whose clocks are behind.
+pub const SIGN_OUT_CLOCK_MARGIN_MS: u64 = 3_600_000;
+/// The deleted namespaces in each of those stored values. The oldest deletion makes room.
+pub const DELETED_NAMESPACES_PER_PART_MAX: usize = 256;
 /// The quota of operators' persistent data. Unlike the others, it does not count the ids.
 pub const QUOTA_DATA: ValueAmount =
     ValueAmount { count: PROVIDED_VALUES_MAX, bytes: PROVIDED_BYTES_MAX };

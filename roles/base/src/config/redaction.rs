@@ -7,8 +7,10 @@ mod scan;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::sync::{PoisonError, RwLock};
 
+use rollcall_core::limits;
 use serde_json::Value;
 use zeroize::Zeroizing;
 
@@ -24,6 +26,32 @@ const SELECTORS: [&str; 8] =
 
 /// The admin token, the local token and the cluster secret, unescaped. They can have any shape.
 static CONFIGURED: RwLock<Vec<Zeroizing<Vec<u8>>>> = RwLock::new(Vec::new());
+
+/// The words in names that have the shape of a key's secret, but are none.
+static PUBLIC_WORDS: RwLock<BTreeSet<Vec<u8>>> = RwLock::new(BTreeSet::new());
+/// Leaves room for the names of removed keys. Further words stay hidden.
+const PUBLIC_WORDS_MAX: usize = 4 * limits::ACCESS_KEYS_MAX;
+
+/// The words of a text that have the shape of a key's secret.
+pub fn secret_shaped_words(text: &str) -> Vec<String> {
+    let unescaped = Unescaped::new(text);
+    let words = (0..unescaped.bytes.len()).filter_map(|at| unescaped.key_secret(at));
+    words.map(|word| String::from_utf8_lossy(&unescaped.bytes[word]).into_owned()).collect()
+}
+
+/// Makes [`redact`] show a name in spite of its shape. The name must not contain the secret of a key.
+pub fn register_public_name(name: &str) {
+    for word in secret_shaped_words(name) {
+        let mut words = PUBLIC_WORDS.write().unwrap_or_else(PoisonError::into_inner);
+        if words.len() < PUBLIC_WORDS_MAX {
+            words.insert(word.into_bytes());
+        }
+    }
+}
+
+fn is_public(word: &[u8]) -> bool {
+    PUBLIC_WORDS.read().unwrap_or_else(PoisonError::into_inner).contains(word)
+}
 
 /// Makes [`redact`] hide a configured secret wherever it appears.
 pub(crate) fn register_secret(secret: &str) {

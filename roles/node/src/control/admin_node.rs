@@ -23,6 +23,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor;
 use rollcall_io::host::interfaces;
 use rollcall_io::links::LinkEndpoint;
+use rollcall_meta_core::cluster_settings::deleted_namespaces::DeletedNamespaces;
 use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
 };
@@ -208,7 +209,8 @@ impl admin::AdminNode for Control {
     }
 
     fn config_versions(&self, query: VersionQuery) -> Pending<Result<VersionPage, QueryError>> {
-        Box::pin(Rc::clone(&self.settings).read_history(move |it| it.page(&query)))
+        let deleted = DeletedNamespaces::of(&self.meta());
+        Box::pin(Rc::clone(&self.settings).read_history(move |it| it.page(&query, &deleted)))
     }
 
     fn config_version(&self, id: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>> {

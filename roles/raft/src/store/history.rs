@@ -9,12 +9,15 @@
 
 mod writer;
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io::Read;
 use std::ops::RangeInclusive;
 
 use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTableMetadata, TableDefinition};
+use rollcall_meta_core::cluster_settings::deleted_namespaces::DeletedNamespaces;
 use rollcall_meta_core::config_store::{
-    ConfigVersion, HistoryCursor, VersionPage, VersionQuery, VersionSummary,
+    ConfigKey, ConfigVersion, HistoryCursor, VersionPage, VersionQuery, VersionSummary,
 };
 use rollcall_meta_core::limits;
 use serde::{Deserialize, Serialize};
@@ -139,20 +142,34 @@ impl HistoryReader {
         self.extent.history
     }
 
-    /// One page of versions.
-    pub fn page(&self, query: &VersionQuery) -> Result<VersionPage, redb::Error> {
+    /// One page of versions, without those from before the deletion of their namespace.
+    pub fn page(
+        &self,
+        query: &VersionQuery,
+        deleted: &DeletedNamespaces,
+    ) -> Result<VersionPage, redb::Error> {
         // A failed write may have left a later version.
         let below = query.below.unwrap_or(u64::MAX).min(self.last_id.saturating_add(1));
         let limit = query.limit.min(limits::CONFIG_VERSIONS_PAGE_MAX);
         let mut page = VersionPage::default();
-        let Some(key) = query.key.as_ref().map(encode) else {
+        let Some(key) = &query.key else {
             page.total = usize::try_from(self.summaries.len()?).unwrap_or(usize::MAX);
-            for row in self.summaries.range(..below)?.rev().skip(query.skip).take(limit) {
-                page.versions.push(row_of(row?.1.value())?.summary);
+            let mut first_ids = BTreeMap::new();
+            for row in self.summaries.range(..below)?.rev().skip(query.skip) {
+                if page.versions.len() == limit {
+                    break;
+                }
+                let summary = row_of(row?.1.value())?.summary;
+                let first_id = match first_ids.entry(summary.key.clone()) {
+                    Entry::Occupied(known) => *known.get(),
+                    Entry::Vacant(new) => *new.insert(self.first_id(&summary.key, deleted)?),
+                };
+                page.versions.extend((summary.id >= first_id).then_some(summary));
             }
             return Ok(page);
         };
-        let ids_below = |id| self.index.range((&*key, 0)..(&*key, id));
+        let (first_id, key) = (self.first_id(key, deleted)?, encode(key));
+        let ids_below = |id: u64| self.index.range((&*key, first_id.min(id))..(&*key, id));
         page.total = ids_below(u64::MAX)?.count();
         for indexed in ids_below(below)?.rev().skip(query.skip).take(limit) {
             let row = self.summaries.get(indexed?.0.value().1)?.ok_or_else(damaged)?;
@@ -164,7 +181,31 @@ impl HistoryReader {
         Ok(page)
     }
 
-    /// The version with this id.
+    /// The lowest id that a version of this entry needs to be shown.
+    fn first_id(&self, key: &ConfigKey, deleted: &DeletedNamespaces) -> Result<u64, redb::Error> {
+        let Some(cut) = deleted.cut(key.namespace()) else {
+            return Ok(0);
+        };
+        let first_id = cut.last_id.saturating_add(1);
+        if !cut.has_leftovers {
+            return Ok(first_id);
+        }
+        let key = encode(key);
+        for indexed in self.index.range((&*key, first_id)..(&*key, u64::MAX))? {
+            let row = self.summaries.get(indexed?.0.value().1)?.ok_or_else(damaged)?;
+            let version = row_of(row.value())?.summary;
+            match (&version.before, &version.after) {
+                _ if !version.gray_name.is_empty() => (),
+                // The entry was created after the cut.
+                (None, _) => break,
+                (_, None) => return Ok(version.id + 1),
+                _ => (),
+            }
+        }
+        Ok(first_id)
+    }
+
+    /// The version with this id, which [`Self::page`] has returned.
     pub fn version(&self, id: u64) -> Result<Option<ConfigVersion>, redb::Error> {
         let mut joined = Vec::new();
         for record in self.versions.range(records_of(id))? {

@@ -73,7 +73,7 @@ impl Unescaped {
                 rest if rest.starts_with(b"Bearer ") || rest.starts_with(b"Basic ") => {
                     Some(self.value(at, self.depths[at]))
                 }
-                _ => self.key_secret(at),
+                _ => self.key_secret(at).filter(|it| !super::is_public(&self.bytes[it.clone()])),
             };
             let range = range.filter(|it| !it.is_empty());
             at = range.as_ref().map_or(at + 1, |it| it.end);
@@ -150,7 +150,7 @@ impl Unescaped {
 
     /// A word that is 32 random bytes in Base64. The counts tell it from a long name, and miss
     /// about one secret in 100,000.
-    fn key_secret(&self, start: usize) -> Option<Range<usize>> {
+    pub(super) fn key_secret(&self, start: usize) -> Option<Range<usize>> {
         if self.bytes[..start].last().is_some_and(|it| is_word(*it)) {
             return None;
         }

@@ -42,7 +42,9 @@ fn reader(store: &mut SettingsStore) -> HistoryReader {
 }
 
 fn ids(store: &mut SettingsStore, query: VersionQuery) -> Vec<u64> {
-    let page = reader(store).page(&VersionQuery { limit: 100, ..query }).expect("a sound file");
+    let page = reader(store)
+        .page(&VersionQuery { limit: 100, ..query }, &DeletedNamespaces::default())
+        .expect("a sound file");
     page.versions.iter().map(|it| it.id).collect()
 }
 
@@ -122,7 +124,8 @@ fn a_busy_entry_does_not_evict_the_latest_versions_of_the_others() {
             checks_gaps: true,
             ..Default::default()
         };
-        let page = reader(&mut store).page(&query).expect("a sound file");
+        let page =
+            reader(&mut store).page(&query, &DeletedNamespaces::default()).expect("a sound file");
         assert_eq!((page.total, page.may_lack_later), (2, false), "{words} words");
         assert_eq!(reader(&mut store).version(5).ok(), Some(None));
         assert_eq!(reader(&mut store).gap(u64::MAX).ok(), Some(None));
@@ -165,7 +168,10 @@ fn a_summary_keeps_the_approval_beside_any_gray_name() {
 
         append(&mut store, approved.clone(), ALL);
 
-        let page = reader(&mut store).page(&VersionQuery { limit: 1, ..VersionQuery::default() });
+        let page = reader(&mut store).page(
+            &VersionQuery { limit: 1, ..VersionQuery::default() },
+            &DeletedNamespaces::default(),
+        );
         let summary = page.expect("a sound file").versions.remove(0);
         assert_eq!((&summary.approval, &*summary.gray_name), (&approval, approved.gray_name()));
         assert_eq!(reader(&mut store).version(id).ok(), Some(Some(approved)));
@@ -182,7 +188,8 @@ fn a_version_names_its_gray_version() {
 
     append(&mut store, gray.clone(), ALL);
 
-    let page = reader(&mut store).page(&VersionQuery { limit: 1, ..VersionQuery::default() });
+    let page = reader(&mut store)
+        .page(&VersionQuery { limit: 1, ..VersionQuery::default() }, &DeletedNamespaces::default());
     assert_eq!(page.expect("a sound file").versions[0].gray_name, "tag_canary");
     assert_eq!(reader(&mut store).version(1).ok(), Some(Some(gray)));
 }
