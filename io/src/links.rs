@@ -46,6 +46,7 @@ use rollcall_protocol::model::names::NodeId;
 
 use crate::clock::Clock;
 use crate::executor::rt;
+use crate::tls::TrustWatch;
 
 use dial::Dialer;
 use errors::LinkEnd;
@@ -344,11 +345,16 @@ impl Links {
         if !link.is_dialled() {
             self.0.dialers.borrow().values().for_each(|one| one.retry_now());
         }
-        match self.0.sockets.as_ref().map(|it| it.borrow_mut().adopt(&link)) {
-            // The channel carries no value; it only closes.
-            Some(ended) => drop(ended.await),
-            None => tasks::run(&link).await,
-        }
+        let trust = link.trust();
+        let driven = async {
+            match self.0.sockets.as_ref().map(|it| it.borrow_mut().adopt(&link)) {
+                // The channel carries no value; it only closes.
+                Some(ended) => drop(ended.await),
+                None => tasks::run(&link).await,
+            }
+        };
+        let close = |distrust| link.end(LinkEnd::Distrusted(distrust));
+        TrustWatch::new(trust.as_ref()).during(driven, close).await;
         let end = link.finish();
         let why = end.to_string();
         self.0.remove_link(node, &link);

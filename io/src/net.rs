@@ -15,6 +15,7 @@ mod plain;
 mod pool;
 mod proxied;
 mod receiving;
+mod revocation;
 mod ring;
 mod sending;
 mod service;
@@ -57,6 +58,7 @@ use accepting::AcceptControl;
 use connection::{ConnectionPhase, NetConnection};
 use plain::PlainSockets;
 use pool::Pool;
+use revocation::TrustSweep;
 use ring::NetRing;
 use sending::LongSendQueue;
 use slots::{ConnectionSlots, Deadline};
@@ -95,6 +97,7 @@ pub struct Net<F: Framing> {
     partial_bytes: usize,
     account: BufferAccount,
     tls: CoreTlsState,
+    trust_sweep: TrustSweep,
     handshakes: HandshakeQueue,
     progress: ReadProgress,
     traffic: Traffic,
@@ -186,7 +189,8 @@ impl<F: Framing> Net<F> {
     ) -> io::Result<Self> {
         let mut transport = open_transport(kind, listeners, wake_handle, &settings)?;
         transport.accept(true);
-        Ok(Self::with_transport(transport, core, admission, settings))
+        let trust_sweep = TrustSweep::waking(wake_handle);
+        Ok(Self { trust_sweep, ..Self::with_transport(transport, core, admission, settings) })
     }
 
     fn with_transport(
@@ -217,6 +221,7 @@ impl<F: Framing> Net<F> {
             partial_bytes: 0,
             account: BufferAccount::open(),
             tls: CoreTlsState::default(),
+            trust_sweep: TrustSweep::default(),
             traffic: Traffic::default(),
             framing: PhantomData,
         }
@@ -369,7 +374,9 @@ impl<F: Framing> Net<F> {
     pub fn prepare_sleep(&mut self, now: Now, deadline: Option<Instant>) -> bool {
         let waits =
             !self.resumed.is_empty() || !self.over_budget.is_empty() || !self.dirty.is_empty();
-        let ends = self.deferred_closes.is_due() || !self.ended.is_empty();
+        let ends = self.deferred_closes.is_due()
+            || !self.ended.is_empty()
+            || self.trust_sweep.is_running();
         if waits || ends || !self.writable.is_empty() || !self.long_sends.is_empty() {
             return false;
         }

@@ -1,42 +1,47 @@
 //! Server-side TLS: the node's certificate, the verification of clients, and each port's
 //! requirements.
 //!
-//! The files can be reloaded while the node runs. A reload affects only new connections.
+//! The files can be reloaded while the node runs. A reload ends the open connections whose certificate it
+//! revokes or no longer trusts, and affects no others.
 
+mod authority;
 mod client;
+mod client_revocations;
+mod credentials;
+mod file_watch;
 mod peer;
 mod revoked_names;
 mod session;
+mod trust;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
-use std::time::SystemTime;
+use std::sync::Arc;
 
 use futures_rustls::TlsAcceptor;
-use peer::PeerTlsConfigs;
-use revoked_names::{RevokedNames, RevokingVerifier};
 use rollcall_protocol::encoding::pem;
+use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::ClientCertVerifier;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
-use rustls::{RootCertStore, ServerConfig, version};
+use trust::PeerRole;
 
+pub(crate) use authority::Distrust;
+pub(crate) use client::ServerTrust;
 pub use client::{BlockingTlsStream, TlsClientFiles};
+pub use client_revocations::{ClientRevocations, RevokedClients};
+pub use credentials::TlsCredentials;
+pub use file_watch::{FileStamp, poll_files};
 pub(crate) use peer::CertificateNames;
 pub use peer::LinkTls;
 pub use revoked_names::RevokedName;
 pub(crate) use session::{TlsBuffers, TlsSession, TlsSessionError};
+pub(crate) use trust::{PeerTrust, TrustCheck, TrustListener, TrustWatch};
 
 /// The first byte of a TLS handshake. No other supported protocol starts with it.
 pub(crate) const FIRST_BYTE: u8 = 0x16;
-
-/// Session tickets issued per handshake. Each costs a record.
-const TICKETS: usize = 1;
 
 /// The TLS files of a node, in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +54,16 @@ pub struct TlsFiles {
     pub clients: Option<ClientFiles>,
     /// The certificate authorities for nodes, and their revocation lists.
     pub nodes: Option<PathBuf>,
+}
+
+impl TlsFiles {
+    /// The stamp of each file, if available.
+    pub fn stamps(&self) -> Vec<Option<FileStamp>> {
+        let Self { certificate, key, clients, nodes } = self;
+        let authority = clients.as_ref().map(|clients| &clients.authority);
+        let files = [certificate, key].into_iter().chain(authority).chain(nodes);
+        files.map(|file| FileStamp::of(file)).collect()
+    }
 }
 
 /// How client certificates are verified.
@@ -66,22 +81,6 @@ pub struct ClientFiles {
 pub struct TlsFileError {
     file: PathBuf,
     why: String,
-}
-
-/// A node's certificate and trusted authorities, as last read from its files.
-#[derive(Debug)]
-pub struct TlsCredentials {
-    files: TlsFiles,
-    current: RwLock<LoadedTls>,
-}
-
-#[derive(Clone, Debug)]
-struct LoadedTls {
-    /// One for each [`AlpnProtocol`].
-    configs: [Arc<ServerConfig>; 3],
-    /// The configuration for peer links, if there is an authority for nodes.
-    peer: Option<PeerTlsConfigs>,
-    expires_ms: u64,
 }
 
 /// The protocol inside TLS.
@@ -103,75 +102,6 @@ impl AlpnProtocol {
             Self::Grpc => vec![b"h2".to_vec()],
             Self::Http => vec![b"http/1.1".to_vec()],
         }
-    }
-}
-
-impl TlsCredentials {
-    /// Reads the files.
-    pub fn read(files: TlsFiles) -> Result<Arc<Self>, TlsFileError> {
-        let current = RwLock::new(LoadedTls::read(&files)?);
-        Ok(Arc::new(Self { files, current }))
-    }
-
-    /// Reloads the files. If any is invalid, the current configuration stays.
-    pub fn reload(&self) -> Result<(), TlsFileError> {
-        let current = LoadedTls::read(&self.files)?;
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
-        Ok(())
-    }
-
-    /// The modification time of each file, if available. A replaced file may have an earlier time
-    /// than before.
-    pub fn modified_at(&self) -> Vec<Option<SystemTime>> {
-        let TlsFiles { certificate, key, clients, nodes } = &self.files;
-        let authority = clients.as_ref().map(|clients| &clients.authority);
-        let files = [certificate, key].into_iter().chain(authority).chain(nodes);
-        let written = files.map(|file| std::fs::metadata(file).ok()?.modified().ok());
-        written.collect()
-    }
-
-    /// When the node's certificate expires, in Unix milliseconds.
-    pub fn expires_ms(&self) -> u64 {
-        self.current().expires_ms
-    }
-
-    fn current(&self) -> LoadedTls {
-        let current = self.current.read();
-        current.unwrap_or_else(PoisonError::into_inner).clone()
-    }
-}
-
-impl LoadedTls {
-    fn read(files: &TlsFiles) -> Result<Self, TlsFileError> {
-        let provider = provider();
-        let chain = certificates(&files.certificate)?;
-        let expires_ms = expiry_of(&files.certificate, &chain[0])?;
-        let key = private_key(&files.key, &files.certificate, &chain)?;
-        let verifier = match &files.clients {
-            Some(clients) => verifier(&clients.authority, clients.allows_anonymous, &provider)?,
-            None => WebPkiClientVerifier::no_client_auth(),
-        };
-        let nodes = files.nodes.as_deref();
-        let peer =
-            nodes.map(|authority| PeerTlsConfigs::read(authority, &chain, &key)).transpose()?;
-        let builder = ServerConfig::builder_with_provider(provider)
-            .with_protocol_versions(&[&version::TLS13, &version::TLS12])
-            .expect("the crypto provider supports TLS 1.2 and 1.3");
-        let config = builder.with_client_cert_verifier(verifier);
-        let mut config =
-            config.with_single_cert(chain, key).map_err(|error| file_error(&files.key, error))?;
-        config.send_tls13_tickets = TICKETS;
-        // Each reload creates new ticket keys, so a client accepted under the old files must
-        // present its certificate again.
-        let ticketer = aws_lc_rs::Ticketer::new();
-        config.ticketer = ticketer.map_err(|error| file_error(&files.key, error))?;
-        let configs =
-            [AlpnProtocol::Bolt, AlpnProtocol::Grpc, AlpnProtocol::Http].map(|protocol| {
-                let mut config = config.clone();
-                config.alpn_protocols = protocol.names();
-                Arc::new(config)
-            });
-        Ok(Self { configs, peer, expires_ms })
     }
 }
 
@@ -219,35 +149,6 @@ fn private_key(
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
     let found = sections(file)?;
     if found.is_empty() { Err(file_error(file, "holds no certificate")) } else { Ok(found) }
-}
-
-/// Certificate authorities and their revocation lists.
-type Authorities = (Arc<RootCertStore>, Vec<CertificateRevocationListDer<'static>>);
-
-fn authorities(file: &Path) -> Result<Authorities, TlsFileError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(file)? {
-        let added = roots.add(certificate);
-        added.map_err(|error| file_error(file, error))?;
-    }
-    Ok((Arc::new(roots), sections(file)?))
-}
-
-fn verifier(
-    file: &Path,
-    allows_anonymous: bool,
-    provider: &Arc<CryptoProvider>,
-) -> Result<Arc<dyn ClientCertVerifier>, TlsFileError> {
-    let (roots, revoked) = authorities(file)?;
-    let names = RevokedNames::read(file, &revoked)?;
-    let builder = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider))
-        .with_crls(revoked)
-        .only_check_end_entity_revocation()
-        // An authority that has revoked nothing needs no list.
-        .allow_unknown_revocation_status();
-    let builder = if allows_anonymous { builder.allow_unauthenticated() } else { builder };
-    let signed = builder.build().map_err(|error| file_error(file, error))?;
-    Ok(Arc::new(RevokingVerifier { signed, names }))
 }
 
 /// When a certificate expires, in Unix milliseconds.
@@ -337,7 +238,13 @@ pub struct PortTls {
 impl PortTls {
     /// Creates the session for a new client.
     pub(crate) fn new_session(&self) -> Option<TlsSession> {
-        TlsSession::new(self.config())
+        let trust = self.trust_check();
+        Some(TlsSession::new(self.config())?.with_trust(trust))
+    }
+
+    /// Starts following the trust in a client. Call it before [`Self::acceptor`].
+    pub(crate) fn trust_check(&self) -> TrustCheck {
+        TrustCheck::new(&self.credentials, PeerRole::Client)
     }
 
     /// An acceptor for async streams.
@@ -346,11 +253,12 @@ impl PortTls {
     }
 
     fn config(&self) -> Arc<ServerConfig> {
-        let [bolt, grpc, http] = self.credentials.current().configs;
-        match self.protocol {
+        let current = self.credentials.current();
+        let [bolt, grpc, http] = &current.configs;
+        Arc::clone(match self.protocol {
             AlpnProtocol::Bolt => bolt,
             AlpnProtocol::Grpc => grpc,
             AlpnProtocol::Http => http,
-        }
+        })
     }
 }

@@ -174,6 +174,7 @@ impl Acceptor {
             local,
             tls: None,
             certificate: None,
+            trust: None,
             _admitted: admitted.map_err(|error| HttpRefusal::busy(error.to_string()))?,
         };
         Ok((permits.acquire(peer.ip(), origin.is_proxy())?, origin))

@@ -33,7 +33,7 @@ use super::{
 use crate::net::exchange_keys;
 use crate::runtime::{TcpStream, Timer};
 use crate::sockets::stream::{duplicate_socket, shut_down};
-use crate::tls::{FIRST_BYTE, PeerCertificate, PortTls};
+use crate::tls::{FIRST_BYTE, PeerCertificate, PortTls, TrustWatch};
 
 const LINGER: Duration = Duration::from_millis(500);
 /// Enough to discard an ordinary request body.
@@ -115,7 +115,8 @@ async fn serve_stream<S: HttpService>(
             return;
         }
         ConnectionOutcome::Endless(response) => {
-            streaming::stream_response(&transport, &permit, *response).await
+            let trust = origin.trust.as_ref();
+            streaming::stream_response(&transport, &permit, trust, *response).await
         }
         ConnectionOutcome::Finished => {
             Box::pin(linger(&transport, &permit)).await;
@@ -178,7 +179,13 @@ async fn negotiate(
     };
     let stream = match tls {
         Some(tls) => {
-            within_head_timeout(negotiate_tls(stream, tls, &unread, permit), permit).await?
+            let trust = tls.trust_check();
+            let handshake = negotiate_tls(stream, tls, &unread, permit);
+            let stream = within_head_timeout(handshake, permit).await?;
+            if let HttpStream::Tls(stream) = &stream {
+                origin.trust = trust.of_peer(stream.get_ref().1.peer_certificates());
+            }
+            stream
         }
         None => HttpStream::Plain(stream),
     };
@@ -298,9 +305,13 @@ async fn run_hyper<S: HttpService>(
     let mut connection =
         http1_builder(permit.limits()).serve_connection(transport.clone(), respond);
     let mut watch = TimeoutWatch::new(permit);
+    let mut trust = TrustWatch::new(origin.trust.as_ref());
     let mut is_shutting_down = false;
     let ended = |ending| ConnectionOutcome::of_ending(ending, transport);
     let end = poll_fn(|context| {
+        if let Some(cutoff) = transport.check_trust(&mut trust, context) {
+            return Poll::Ready(ConnectionOutcome::Aborted(Ending::Refused(cutoff)));
+        }
         let waited = ready!(permit.poll_turn(context));
         if let Some(ending) = ending_before_turn(transport, permit, waited) {
             return Poll::Ready(ended(ending));

@@ -72,6 +72,8 @@ pub(super) enum Cutoff {
     RequestMemory,
     ResponseMemory,
     Evicted,
+    /// The client's certificate has lost trust.
+    Certificate,
 }
 
 impl From<Cutoff> for HttpRefusal {
@@ -87,6 +89,10 @@ impl From<Cutoff> for HttpRefusal {
             Cutoff::RequestMemory => Self::busy("unfinished HTTP requests use too much memory"),
             Cutoff::ResponseMemory => Self::busy("unread HTTP responses use too much memory"),
             Cutoff::Evicted => Self::busy("too many HTTP connections; closed for a new one"),
+            Cutoff::Certificate => Self::new(
+                StatusCode::FORBIDDEN,
+                "the client's certificate is revoked, or its authority is no longer trusted",
+            ),
         }
     }
 }

@@ -12,12 +12,14 @@ use super::permits::HttpPermit;
 use super::timeouts::{Ending, TimeoutWatch};
 use super::transport::{HttpPhase, HttpTransport};
 use super::{HttpResponse, head};
+use crate::tls::{PeerTrust, TrustWatch};
 
 /// Streams the response until it ends or the client disconnects. An error is the reason for closing
 /// earlier.
 pub(super) async fn stream_response(
     transport: &HttpTransport,
     permit: &HttpPermit,
+    trust: Option<&PeerTrust>,
     mut response: HttpResponse,
 ) -> Result<(), Ending> {
     let progress = &transport.progress;
@@ -31,8 +33,11 @@ pub(super) async fn stream_response(
         body: response.into_body(),
         is_readable: true,
     };
-    let mut watch = TimeoutWatch::new(permit);
+    let (mut watch, mut trust) = (TimeoutWatch::new(permit), TrustWatch::new(trust));
     poll_fn(|context| {
+        if let Some(cutoff) = transport.check_trust(&mut trust, context) {
+            return Poll::Ready(Err(Ending::Refused(cutoff)));
+        }
         ready!(permit.poll_turn(context));
         if let Some(cutoff) = progress.cutoff() {
             return Poll::Ready(Err(Ending::Refused(cutoff)));

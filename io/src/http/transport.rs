@@ -29,7 +29,7 @@ use super::{HttpLimits, Urgency, traffic};
 use crate::runtime::TcpStream;
 use crate::sockets::stream::shut_down;
 use crate::sys;
-use crate::tls::{PeerCertificate, PortTls};
+use crate::tls::{PeerCertificate, PeerTrust, PortTls, TrustWatch};
 
 /// The most bytes per read.
 const READ_BYTES: usize = 8 << 10;
@@ -48,6 +48,8 @@ pub(super) struct ConnectionOrigin {
     pub(super) tls: Option<PortTls>,
     /// The client's certificate, if it presented one.
     pub(super) certificate: Option<Arc<PeerCertificate>>,
+    /// Ends the connection when that certificate loses trust.
+    pub(super) trust: Option<PeerTrust>,
     /// Counts the connection toward the configured limit of its address.
     pub(super) _admitted: Option<ConnectionPermit>,
 }
@@ -338,6 +340,23 @@ impl HttpTransport {
     /// Whether the client has closed the connection while its request waited for a stalled or busy server.
     pub(super) fn is_abandoned(&self) -> bool {
         is_abandoned(self.stream.borrow().socket())
+    }
+
+    /// Closes the socket if the client's certificate has lost trust. Returns the cutoff once no request is
+    /// being carried out, so that no change stops halfway.
+    #[inline]
+    pub(super) fn check_trust(
+        &self,
+        watch: &mut TrustWatch<'_>,
+        context: &Context<'_>,
+    ) -> Option<Cutoff> {
+        watch.poll(context).is_ready().then(|| self.close_distrusted())?
+    }
+
+    #[cold]
+    fn close_distrusted(&self) -> Option<Cutoff> {
+        shut_down(self.stream.borrow().socket(), Shutdown::Both);
+        (!matches!(self.progress.phase(), HttpPhase::Answering(_))).then_some(Cutoff::Certificate)
     }
 
     /// Whether all output so far has reached the kernel.

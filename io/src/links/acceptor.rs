@@ -24,6 +24,7 @@ use crate::executor::rt;
 use crate::runtime;
 use crate::sockets::peer_socket::PeerSocket;
 use crate::sockets::stream::canonical;
+use crate::tls::TrustCheck;
 
 /// The listening side of a node. It stays open until the process ends.
 #[derive(Debug)]
@@ -172,12 +173,12 @@ async fn negotiate_tls(
 
 async fn tls_handshake(
     socket: &PeerSocket,
-    tls: Result<rustls::Connection, rustls::Error>,
+    tls: Result<(rustls::Connection, TrustCheck), rustls::Error>,
     unread: &mut Vec<u8>,
 ) -> Result<(), HandshakeFailure> {
     let failure = |why: String| HandshakeFailure::tls(TlsMismatch::Handshake(why.into()));
-    let tls = tls.map_err(|error| failure(error.to_string()))?;
-    let outcome = socket.start_tls(tls, unread).await;
+    let (tls, trust) = tls.map_err(|error| failure(error.to_string()))?;
+    let outcome = socket.start_tls(tls, unread).await.map(|()| socket.set_trust(trust));
     outcome.map_err(|error| match error.get_ref() {
         Some(why) => failure(why.to_string()),
         None => {

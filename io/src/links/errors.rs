@@ -6,6 +6,8 @@ use rollcall_cluster::limits;
 use rollcall_cluster::link::{LinkFrameError, LinkRefusalReason};
 use rollcall_cluster::send_queue::Overload;
 
+use crate::tls::Distrust;
+
 /// Why a message was not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
@@ -100,6 +102,9 @@ pub(super) enum LinkEnd {
     /// The peer and this node are in different clusters.
     #[error("the peer belongs to another cluster")]
     ForeignCluster,
+    /// A reload of the TLS files has ended the trust in the peer.
+    #[error("{0}")]
+    Distrusted(Distrust),
     /// This node requires a later protocol version than the link has.
     #[error("the peer runs an older release that cannot read this cluster's state: upgrade it")]
     Outdated,

@@ -8,7 +8,7 @@
 //! A proxy that stops also closes in order. The close therefore counts only if the port then refuses
 //! connections, and no link to the peer is left.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -24,6 +24,7 @@ use super::table::LinkInfo;
 use crate::clock::Clock;
 use crate::executor::rt;
 use crate::sockets::peer_socket::PeerSocket;
+use crate::tls::TrustWatch;
 
 /// The first link protocol whose nodes accept an exit watch.
 const EXIT_WATCH_PROTOCOL: u8 = 11;
@@ -82,9 +83,7 @@ impl ExitWatch {
 
     /// Waits for the end of the connection. Returns the port to probe if the peer has closed it in order.
     pub async fn closed(self) -> Option<PeerPort> {
-        let is_orderly = matches!(self.socket.read(&mut Vec::new()).await, Ok(0));
-        self.socket.end();
-        is_orderly.then_some(self.port)
+        wait_for_end(&self.socket).await.then_some(self.port)
     }
 }
 
@@ -122,9 +121,20 @@ impl AcceptedWatches {
         if let Some(replaced) = self.0.borrow_mut().insert(node, Rc::clone(&socket)) {
             replaced.end();
         }
-        // Any result ends the watch, because the peer may send nothing.
-        let _ = socket.read(&mut Vec::new()).await;
-        socket.end();
+        wait_for_end(&socket).await;
         self.0.borrow_mut().retain(|_, held| !Rc::ptr_eq(held, &socket));
     }
+}
+
+/// Holds a watch until anything arrives or the peer's certificate loses trust, and closes it. Returns whether
+/// the peer has closed it in order.
+async fn wait_for_end(socket: &PeerSocket) -> bool {
+    let (trust, is_trusted, mut received) = (socket.trust(), Cell::new(true), Vec::new());
+    let close = |_| {
+        is_trusted.set(false);
+        socket.end();
+    };
+    let read = TrustWatch::new(trust.as_ref()).during(socket.read(&mut received), close).await;
+    socket.end();
+    is_trusted.get() && matches!(read, Ok(0))
 }

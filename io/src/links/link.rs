@@ -26,6 +26,7 @@ use super::{LinkService, LinksState};
 use crate::clock::Clock;
 use crate::executor::rt;
 use crate::sockets::peer_socket::PeerSocket;
+use crate::tls::PeerTrust;
 
 type ReplySender = oneshot::Sender<Result<Vec<u8>, LinkRequestError>>;
 
@@ -173,6 +174,11 @@ impl NodeLink {
 
     pub(super) fn peer(&self) -> &Rc<Peer> {
         &self.peer
+    }
+
+    /// The peer's certificates, until a driver takes the connection.
+    pub(super) fn trust(&self) -> Option<PeerTrust> {
+        self.connection.borrow().as_ref()?.0.trust()
     }
 
     pub(super) fn local(&self) -> &Arc<LinkEndpoint> {

@@ -42,6 +42,7 @@ impl<F: Framing> Net<F> {
         self.transport.poll(self.now);
         let mut worked = self.start_deferred_sends();
         worked |= self.handle_due_closes();
+        worked |= self.close_distrusted(service);
         worked |= self.handle_deferred(service);
         while let Some(event) = self.transport.next_event() {
             worked = true;

@@ -69,7 +69,7 @@ impl ConnectionTls {
 /// A core's shared state for TLS connections.
 pub(super) struct CoreTlsState {
     pub(super) buffers: TlsBuffers,
-    log_limiter: LogLimiter,
+    pub(super) log_limiter: LogLimiter,
 }
 
 impl Default for CoreTlsState {

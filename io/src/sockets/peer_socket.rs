@@ -11,11 +11,12 @@ use rollcall_cluster::link::{
     LinkFrame, LinkFrameKind, LinkRefusalReason, NodeIdentity, TlsMismatch,
 };
 use rustls::Connection;
+use rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 
 use crate::runtime::TcpStream;
 use crate::sockets::stream::{self, shut_down};
-use crate::tls::CertificateNames;
+use crate::tls::{CertificateNames, PeerTrust, TrustCheck};
 
 /// The start of a TLS handshake record: its type and major version. As a frame length it would
 /// exceed any hello.
@@ -26,6 +27,8 @@ const TLS_HANDSHAKE_PREFIX: [u8; 2] = [0x16, 0x03];
 pub(crate) struct PeerSocket {
     socket: RefCell<TcpStream>,
     tls: RefCell<Option<Box<Connection>>>,
+    /// Present if the peer is a node with a certificate.
+    trust: RefCell<Option<PeerTrust>>,
 }
 
 /// A connection in transit between executors.
@@ -33,12 +36,13 @@ pub(crate) struct PeerSocket {
 pub(crate) struct DetachedSocket {
     socket: std::net::TcpStream,
     tls: Option<Box<Connection>>,
+    trust: Option<PeerTrust>,
 }
 
 impl PeerSocket {
     /// Wraps a socket. Every connection starts in plaintext.
     pub(crate) fn new(socket: TcpStream) -> Self {
-        Self { socket: RefCell::new(socket), tls: RefCell::default() }
+        Self { socket: RefCell::new(socket), tls: RefCell::default(), trust: RefCell::default() }
     }
 
     /// Whether these first bytes start a TLS handshake. `None` if more bytes are needed.
@@ -79,6 +83,21 @@ impl PeerSocket {
     /// Whether the connection uses TLS.
     pub(crate) fn is_tls(&self) -> bool {
         self.tls.borrow().is_some()
+    }
+
+    /// The certificates that the peer has presented.
+    pub(crate) fn peer_chain(&self) -> Option<Vec<CertificateDer<'static>>> {
+        self.tls.borrow().as_ref()?.peer_certificates().map(<[_]>::to_vec)
+    }
+
+    /// Records the check that belongs to the completed TLS handshake.
+    pub(crate) fn set_trust(&self, check: TrustCheck) {
+        self.trust.replace(check.of_peer(self.peer_chain().as_deref()));
+    }
+
+    /// What the owner of a lasting connection must watch.
+    pub(crate) fn trust(&self) -> Option<PeerTrust> {
+        self.trust.borrow().clone()
     }
 
     /// The error if the peer's certificate is not valid for `node`.
@@ -170,6 +189,7 @@ impl PeerSocket {
         Ok(DetachedSocket {
             socket: self.socket.borrow().as_fd().try_clone_to_owned()?.into(),
             tls: self.tls.take(),
+            trust: self.trust.take(),
         })
     }
 
@@ -183,6 +203,7 @@ impl PeerSocket {
     /// exchange.
     pub(crate) fn end_tls(&self) {
         self.tls.take();
+        self.trust.take();
     }
 }
 
@@ -192,6 +213,7 @@ impl DetachedSocket {
         Ok(PeerSocket {
             socket: RefCell::new(TcpStream::from_std(self.socket)?),
             tls: RefCell::new(self.tls),
+            trust: RefCell::new(self.trust),
         })
     }
 

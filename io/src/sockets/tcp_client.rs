@@ -1,7 +1,9 @@
 //! Outbound TCP: name resolution, health probes and client connections.
 
+use std::cell::Cell;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use rollcall_protocol::http::{STATUS_PREFIX_BYTES, parse_status};
@@ -10,7 +12,7 @@ use rollcall_protocol::model::probe::ProbeResult;
 use crate::executor::rt;
 use crate::runtime::TcpStream;
 use crate::sockets::peer_socket::PeerSocket;
-use crate::tls::TlsClientFiles;
+use crate::tls::{Distrust, ServerTrust, TlsClientFiles};
 
 /// Connects to `address`, and closes the connection at once.
 pub async fn probe_tcp(address: SocketAddr, timeout: Duration) -> ProbeResult {
@@ -59,7 +61,14 @@ pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
 
 /// An outbound connection, closed on drop. One task may read while another writes.
 #[derive(Debug)]
-pub struct OutboundConnection(PeerSocket);
+pub struct OutboundConnection(Rc<OutboundState>);
+
+#[derive(Debug)]
+struct OutboundState {
+    socket: PeerSocket,
+    /// Why this side has closed it.
+    distrust: Cell<Option<Distrust>>,
+}
 
 impl OutboundConnection {
     /// Connects to the first address of `host:port` that accepts. The timeout applies to each
@@ -71,7 +80,8 @@ impl OutboundConnection {
                 Ok(stream) => {
                     // Otherwise small messages would wait for the acknowledgement of earlier ones.
                     stream.set_nodelay(true)?;
-                    return Ok(Self(PeerSocket::new(stream)));
+                    let socket = PeerSocket::new(stream);
+                    return Ok(Self(Rc::new(OutboundState { socket, distrust: Cell::default() })));
                 }
                 Err(error) => last = error,
             }
@@ -80,25 +90,33 @@ impl OutboundConnection {
     }
 
     /// Upgrades the connection to TLS. Fails unless the server's certificate is valid for `host`.
+    /// The connection ends when the authority's file revokes that certificate, or no longer trusts it.
     pub async fn start_tls(&self, trust: &TlsClientFiles, host: &str) -> io::Result<()> {
-        let (trust, host) = (trust.clone(), host.to_owned());
+        let (files, host) = (trust.clone(), host.to_owned());
         // This reads files, so it must not run on the executor.
-        let tls = rt::on_thread(move || trust.connection(&host)).await;
+        let tls = rt::on_thread(move || files.connection(&host)).await;
         let tls =
             tls.unwrap_or_else(|| Err(io::Error::other("the TLS files could not be read")))?;
-        self.0.start_tls(tls.into(), &mut Vec::new()).await
+        self.0.socket.start_tls(tls.into(), &mut Vec::new()).await?;
+        let server = ServerTrust::new(trust, self.0.socket.peer_chain().unwrap_or_default());
+        if let Some(distrust) = server.check().await {
+            return Err(io::Error::other(distrust));
+        }
+        rt::spawn(close_when_distrusted(Rc::downgrade(&self.0), server));
+        Ok(())
     }
 
     /// Appends the next received bytes. Returns 0 at the end of the stream.
     pub async fn read(&self, into: &mut Vec<u8>) -> io::Result<usize> {
-        self.0.read(into).await
+        let read = self.0.socket.read(into).await;
+        self.0.distrust.get().map_or(read, |distrust| Err(io::Error::other(distrust)))
     }
 
     /// Writes all of `bytes`.
     pub async fn write_all(&self, bytes: &[u8]) -> io::Result<()> {
         let mut written = 0;
         while written < bytes.len() {
-            written += self.0.write(&bytes[written..]).await?;
+            written += self.0.socket.write(&bytes[written..]).await?;
         }
         Ok(())
     }
@@ -106,6 +124,17 @@ impl OutboundConnection {
 
 impl Drop for OutboundConnection {
     fn drop(&mut self) {
-        self.0.end();
+        self.0.socket.end();
+    }
+}
+
+async fn close_when_distrusted(connection: Weak<OutboundState>, mut server: ServerTrust) {
+    while connection.strong_count() > 0 {
+        if let Some(distrust) = server.poll().await
+            && let Some(connection) = connection.upgrade()
+        {
+            connection.distrust.set(Some(distrust));
+            return connection.socket.end();
+        }
     }
 }

@@ -16,8 +16,10 @@ use rustls::{
 };
 use x509_parser::extensions::GeneralName;
 
-use super::revoked_names::RevokedNames;
-use super::{TlsCredentials, TlsFileError, authorities, file_error, provider, verifier};
+use super::authority::{Authority, TlsSide};
+use super::revoked_names::Revocations;
+use super::trust::{PeerRole, TrustCheck};
+use super::{TlsCredentials, TlsFileError, file_error, provider};
 
 /// A placeholder server name. The real name is checked after the link handshake.
 const PLACEHOLDER_NAME: &str = "node";
@@ -33,19 +35,21 @@ pub struct LinkTls {
 
 impl LinkTls {
     /// Creates the session for an outbound link.
-    pub(crate) fn dial(&self) -> Result<Connection, rustls::Error> {
+    pub(crate) fn dial(&self) -> Result<(Connection, TrustCheck), rustls::Error> {
+        let trust = TrustCheck::new(&self.credentials, PeerRole::Node(TlsSide::Server));
         let name =
             ServerName::try_from(PLACEHOLDER_NAME).expect("the constant is a valid DNS name");
-        ClientConnection::new(self.configs()?.client, name).map(Connection::from)
+        Ok((ClientConnection::new(self.configs()?.client, name)?.into(), trust))
     }
 
     /// Creates the session for an inbound link.
-    pub(crate) fn accept(&self) -> Result<Connection, rustls::Error> {
-        ServerConnection::new(self.configs()?.server).map(Connection::from)
+    pub(crate) fn accept(&self) -> Result<(Connection, TrustCheck), rustls::Error> {
+        let trust = TrustCheck::new(&self.credentials, PeerRole::Node(TlsSide::Client));
+        Ok((ServerConnection::new(self.configs()?.server)?.into(), trust))
     }
 
     fn configs(&self) -> Result<PeerTlsConfigs, rustls::Error> {
-        let configs = self.credentials.current().peer;
+        let configs = self.credentials.current().peer.clone();
         configs
             .ok_or_else(|| rustls::Error::General("no certificate authority for nodes".to_owned()))
     }
@@ -59,16 +63,17 @@ pub(super) struct PeerTlsConfigs {
 }
 
 impl PeerTlsConfigs {
-    pub(super) fn read(
+    /// `nodes` is the content of the file `authority`.
+    pub(super) fn new(
         authority: &Path,
+        nodes: &Authority,
         chain: &[CertificateDer<'static>],
         key: &PrivateKeyDer<'static>,
     ) -> Result<Self, TlsFileError> {
         let provider = provider();
-        let (roots, revoked) = authorities(authority)?;
-        let names = RevokedNames::read(authority, &revoked)?;
+        let (roots, revocations) = (Arc::clone(&nodes.roots), Arc::clone(&nodes.revocations));
         let signed = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
-            .with_crls(revoked)
+            .with_crls(nodes.lists.clone())
             .only_check_end_entity_revocation()
             .allow_unknown_revocation_status()
             .build()
@@ -77,7 +82,7 @@ impl PeerTlsConfigs {
             .with_protocol_versions(&[&version::TLS13])
             .expect("the crypto provider supports TLS 1.3")
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyNameVerifier(signed, names)))
+            .with_custom_certificate_verifier(Arc::new(AnyNameVerifier(signed, revocations)))
             .with_client_auth_cert(chain.to_vec(), key.clone_key())
             .map_err(|error| file_error(authority, error))?;
         // Links are few and long-lived, so disable resumption: each presents its certificates, and
@@ -86,7 +91,7 @@ impl PeerTlsConfigs {
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&version::TLS13])
             .expect("the crypto provider supports TLS 1.3")
-            .with_client_cert_verifier(verifier(authority, false, &provider)?)
+            .with_client_cert_verifier(Arc::clone(&nodes.client_verifier))
             .with_single_cert(chain.to_vec(), key.clone_key())
             .map_err(|error| file_error(authority, error))?;
         server.send_tls13_tickets = 0;
@@ -97,7 +102,7 @@ impl PeerTlsConfigs {
 /// Accepts any certificate signed by the authority for nodes, whatever its host names, unless it
 /// is revoked.
 #[derive(Debug)]
-struct AnyNameVerifier(Arc<WebPkiServerVerifier>, RevokedNames);
+struct AnyNameVerifier(Arc<WebPkiServerVerifier>, Arc<Revocations>);
 
 impl ServerCertVerifier for AnyNameVerifier {
     fn verify_server_cert(

@@ -8,7 +8,7 @@
 //! "name" (4 bytes)   hash of the common name (11)   Unix seconds, big-endian (5)
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -73,49 +73,80 @@ fn hash(name: &str) -> NameHash {
     std::array::from_fn(|index| bytes[index])
 }
 
-/// The revoked names of some authorities: the latest time for each issuer and name.
+/// The entries of some revocation lists, by the name of their issuer.
 #[derive(Debug)]
-pub(super) struct RevokedNames(BTreeMap<(Vec<u8>, NameHash), i64>);
+pub(super) struct Revocations(BTreeMap<Vec<u8>, IssuerRevocations>);
 
-impl RevokedNames {
-    /// Collects the names in the revocation lists of `file`.
+#[derive(Debug, Default)]
+struct IssuerRevocations {
+    /// The latest time for each name.
+    names: BTreeMap<NameHash, i64>,
+    serials: BTreeSet<Vec<u8>>,
+}
+
+impl Revocations {
+    /// Collects the entries of the revocation lists of `file`.
     pub(super) fn read(
         file: &Path,
         lists: &[CertificateRevocationListDer<'_>],
     ) -> Result<Self, TlsFileError> {
-        let mut names = BTreeMap::new();
+        let mut issuers = BTreeMap::<_, IssuerRevocations>::new();
         for list in lists {
             let parsed = x509_parser::parse_x509_crl(list);
             let (_, list) = parsed.map_err(|error| file_error(file, error))?;
-            let entries = list.iter_revoked_certificates();
-            for name in entries.filter_map(|it| RevokedName::from_serial(it.raw_serial())) {
-                let key = (list.issuer().as_raw().to_vec(), name.hash);
-                let until_s = names.entry(key).or_insert(name.until_s);
-                *until_s = name.until_s.max(*until_s);
+            let revoked = issuers.entry(list.issuer().as_raw().to_vec()).or_default();
+            for entry in list.iter_revoked_certificates() {
+                revoked.serials.insert(entry.raw_serial().to_vec());
+                if let Some(name) = RevokedName::from_serial(entry.raw_serial()) {
+                    let until_s = revoked.names.entry(name.hash).or_insert(name.until_s);
+                    *until_s = name.until_s.max(*until_s);
+                }
             }
         }
-        Ok(Self(names))
+        Ok(Self(issuers))
     }
 
-    /// Fails if the certificate's name was revoked after the certificate was issued.
+    /// Fails if the certificate is listed, or if its name was revoked after it was issued.
     pub(super) fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), rustls::Error> {
         if self.0.is_empty() {
             return Ok(());
         }
         let parsed = x509_parser::parse_x509_certificate(certificate);
         let (_, parsed) = parsed.map_err(|_| CertificateError::BadEncoding)?;
-        let name = parsed
-            .subject()
-            .iter_common_name()
-            .next()
-            .and_then(|it| it.as_str().ok())
-            .unwrap_or_default();
-        match self.0.get(&(parsed.issuer().as_raw().to_vec(), hash(name))) {
-            Some(until_s) if parsed.validity().not_before.timestamp() <= *until_s => {
-                Err(CertificateError::Revoked.into())
+        let Some(revoked) = self.0.get(parsed.issuer().as_raw()) else {
+            return Ok(());
+        };
+        let name = parsed.subject().iter_common_name().next().and_then(|it| it.as_str().ok());
+        let until_s = revoked.names.get(&hash(name.unwrap_or_default()));
+        let is_revoked = revoked.serials.contains(parsed.raw_serial())
+            || until_s.is_some_and(|it| parsed.validity().not_before.timestamp() <= *it);
+        if is_revoked { Err(CertificateError::Revoked.into()) } else { Ok(()) }
+    }
+}
+
+/// The trust version at which each name was last revoked. A list that is briefly missing from its file
+/// does not revoke its names a second time.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RevocationHistory(BTreeMap<NameHash, NameRevocation>);
+
+#[derive(Clone, Copy, Debug)]
+struct NameRevocation {
+    until_s: i64,
+    trust_version: u64,
+}
+
+impl RevocationHistory {
+    /// Records the names that `revocations` revoke for the first time, or until a later time.
+    pub(super) fn record(&mut self, revocations: &Revocations, trust_version: u64) {
+        for (&name, &until_s) in revocations.0.values().flat_map(|it| &it.names) {
+            if self.0.get(&name).is_none_or(|known| known.until_s < until_s) {
+                self.0.insert(name, NameRevocation { until_s, trust_version });
             }
-            _ => Ok(()),
         }
+    }
+
+    pub(super) fn is_revoked_after(&self, name: &str, trust_version: u64) -> bool {
+        self.0.get(&hash(name)).is_some_and(|it| it.trust_version > trust_version)
     }
 }
 
@@ -123,7 +154,7 @@ impl RevokedNames {
 #[derive(Debug)]
 pub(super) struct RevokingVerifier {
     pub(super) signed: Arc<dyn ClientCertVerifier>,
-    pub(super) names: RevokedNames,
+    pub(super) revocations: Arc<Revocations>,
 }
 
 impl ClientCertVerifier for RevokingVerifier {
@@ -146,7 +177,7 @@ impl ClientCertVerifier for RevokingVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         let verified = self.signed.verify_client_cert(certificate, intermediates, now)?;
-        self.names.check(certificate).map(|()| verified)
+        self.revocations.check(certificate).map(|()| verified)
     }
 
     fn verify_tls12_signature(

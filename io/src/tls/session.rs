@@ -3,11 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 
-use rustls::ServerConfig;
 use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, EncryptError, UnbufferedStatus};
+use rustls::{CertificateError, ServerConfig};
 
-use super::PeerCertificate;
+use super::{Distrust, PeerCertificate, TrustCheck};
 
 /// The maximum overhead of a record. The constant below is its maximum plaintext length.
 const RECORD_EXTRA_BYTES: usize = 64;
@@ -42,6 +42,7 @@ pub(crate) struct TlsSession {
     phase: TlsPhase,
     /// Whether the client has sent `close_notify`.
     is_peer_closed: bool,
+    trust: Option<TrustCheck>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +68,19 @@ impl TlsSession {
             control: Vec::new(),
             phase: TlsPhase::Handshaking,
             is_peer_closed: false,
+            trust: None,
         })
+    }
+
+    /// Lets reloads end the session.
+    pub(super) fn with_trust(self, trust: TrustCheck) -> Self {
+        Self { trust: Some(trust), ..self }
+    }
+
+    /// Why an open session must end after a reload, if it must.
+    pub(crate) fn distrust(&self) -> Option<Distrust> {
+        let chain = self.tls.peer_certificates().filter(|_| self.is_open())?;
+        self.trust.as_ref()?.distrust(chain)
     }
 
     /// Whether application data can be sent.
@@ -122,8 +135,8 @@ impl TlsSession {
         records.clear();
         records.append(&mut self.partial);
         records.extend_from_slice(received);
-        let mut taken = 0;
-        let outcome = loop {
+        let (mut taken, was_handshaking) = (0, self.is_handshaking());
+        let mut outcome = loop {
             let status = self.tls.process_tls_records(&mut records[taken..]);
             let UnbufferedStatus { discard, state } = status;
             taken += discard;
@@ -155,6 +168,14 @@ impl TlsSession {
                 Err(error) => break Err(TlsSessionError(error)),
             }
         };
+        // The handshake has used the files from before its first message.
+        if was_handshaking && let Some(distrust) = self.distrust() {
+            plaintext.clear();
+            outcome = Err(TlsSessionError(rustls::Error::InvalidCertificate(match distrust {
+                Distrust::Revoked => CertificateError::Revoked,
+                Distrust::AuthorityRemoved => CertificateError::UnknownIssuer,
+            })));
+        }
         match outcome {
             Ok(()) => self.partial = records[taken..].to_vec(),
             Err(_) => self.fail(&mut records[taken..]),

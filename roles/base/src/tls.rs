@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_io::clock::Clock;
-use rollcall_io::executor::rt;
-use rollcall_io::tls::{AlpnProtocol, LinkTls, PortTls, TlsCredentials, TlsFileError};
+use rollcall_io::tls::{
+    AlpnProtocol, ClientRevocations, FileStamp, LinkTls, PortTls, TlsCredentials, TlsFileError,
+    poll_files,
+};
 
 use crate::config::{TlsConfig, TlsMode};
 
-/// How often the files are checked for changes. SIGHUP reloads them at once.
-const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// A certificate that expires within this many days is reported as a problem.
 const RENEW_BEFORE_DAYS: u64 = 14;
 /// The seconds in a day.
@@ -22,13 +22,16 @@ const DAY: u64 = 24 * 60 * 60;
 pub struct NodeTls {
     credentials: Option<Arc<TlsCredentials>>,
     config: TlsConfig,
+    /// The files' stamps from before they were first read.
+    first_stamps: Vec<Option<FileStamp>>,
 }
 
 impl NodeTls {
     /// Reads the files that the configuration names.
     pub fn read(config: &TlsConfig) -> Result<Self, TlsFileError> {
+        let first_stamps = config.files().map(|it| it.stamps()).unwrap_or_default();
         let credentials = config.files().map(TlsCredentials::read).transpose()?;
-        Ok(Self { credentials, config: config.clone() })
+        Ok(Self { credentials, config: config.clone(), first_stamps })
     }
 
     /// TLS for Bolt clients.
@@ -56,6 +59,11 @@ impl NodeTls {
         let credentials = Arc::clone(self.credentials.as_ref()?);
         (self.config.links != TlsMode::Off)
             .then_some(LinkTls { credentials, is_required: self.config.links == TlsMode::Require })
+    }
+
+    /// The clients whose certificates are revoked from now on.
+    pub fn client_revocations(&self) -> ClientRevocations {
+        ClientRevocations::new(self.credentials.clone())
     }
 
     fn port(&self, protocol: AlpnProtocol, demand: TlsMode) -> Option<PortTls> {
@@ -87,7 +95,7 @@ impl NodeTls {
         ))
     }
 
-    /// Reloads the files. Existing connections are not affected.
+    /// Reloads the files. That closes the connections whose certificate is revoked or no longer trusted.
     pub fn reload(&self) {
         let Some(credentials) = &self.credentials else {
             return;
@@ -95,7 +103,7 @@ impl NodeTls {
         match credentials.reload() {
             Ok(()) => tracing::info!(target: "rollcall::tls", "TLS files reloaded"),
             Err(error) => {
-                tracing::error!(target: "rollcall::tls", %error, "cannot reload the TLS files; keeping the previous certificate until they are fixed");
+                tracing::error!(target: "rollcall::tls", %error, "cannot reload the TLS files; keeping the previous content of this file until it is fixed");
             }
         }
     }
@@ -105,13 +113,10 @@ impl NodeTls {
         let Some(credentials) = &self.credentials else {
             return;
         };
-        let mut last_written = credentials.modified_at();
+        let mut stamps = self.first_stamps.clone();
         let mut logged = None;
         loop {
-            rt::sleep(POLL_INTERVAL).await;
-            let written = credentials.modified_at();
-            if written != last_written {
-                last_written = written;
+            if poll_files(&mut stamps, || credentials.modified_at()).await {
                 self.reload();
             }
             let warning = self.expiry_warning();

@@ -226,8 +226,8 @@ impl CertificateFolder {
         ledger.save()
     }
 
-    /// Revokes every certificate issued to a name so far. Nodes reject them once they reload the
-    /// authority's file. An unknown name is probably mistyped, so it needs `anyway`.
+    /// Revokes every certificate issued to a name so far. Nodes close their connections once they reload
+    /// the authority's file. An unknown name is probably mistyped, so it needs `anyway`.
     pub fn revoke(&self, name: &str, anyway: bool) -> Result<Output, CertificateError> {
         check_name(name)?;
         let file = self.file(name, "pem");
@@ -252,10 +252,14 @@ impl CertificateFolder {
         }
         // A node's name may have belonged to a client before, without a record.
         let mut files = self.revoke_at(CLIENTS, name, of_client)?;
+        let mut advice = "";
         if is_node_name {
             files = format!("{} and {files}", self.revoke_at(NODES, name, of_node)?);
+            advice = " A node that must stay in the cluster needs its next certificate first.";
         }
-        Ok(Output::line(format!("Revoked {name}. Copy {files} to every node.")))
+        Ok(Output::line(format!(
+            "Revoked {name}. Copy {files} to every node, which then closes the connections of {name} within 2 s.{advice}"
+        )))
     }
 
     /// Adds a name to an authority's revocation list, and returns the path of the changed file.

@@ -507,7 +507,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     HelpTopic {
         path: "rollcall tls revoke",
         details: "Adds the name to the revocation list in `clients-ca.pem`, or in `nodes-ca.pem` for a node. Copy the changed\n\
-                  file to every node. A certificate that you sign afterwards is valid. Open connections are not closed.",
+                  file to every node. Within 2 s, the node closes the name's connections and removes their registrations.\n\
+                  A certificate that you sign afterwards is valid.",
         examples: &["rollcall tls revoke orders"],
     },
     HelpTopic {
