@@ -3,6 +3,7 @@
 
 mod data_centers;
 mod drafts_upgrade;
+mod ended_secrets;
 mod fleet;
 mod gray_release;
 mod gray_upgrade;

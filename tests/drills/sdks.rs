@@ -44,7 +44,7 @@ fn no_ordinary_event_breaks_an_application() {
         ("balancing", balance_with_an_unreachable_node),
         ("first-key", add_the_first_key),
         ("rotation", rotate_the_keys),
-        ("restore", restore_over_recreated_keys),
+        ("restore", restore_earlier_keys),
         ("kill", kill_the_leader),
         ("freeze", freeze_a_node),
         ("reject", reject_a_node),
@@ -146,7 +146,7 @@ fn add_the_first_key(fleet: &mut Fleet) {
     fleet.verify();
 }
 
-/// The applications keep their password, which stays valid for the overlap.
+/// The applications keep their password, so the overlap must outlast the drill. In `ended_secrets`, one ends.
 fn rotate_the_keys(fleet: &mut Fleet) {
     fleet.site.require_logins();
     fleet.site.for_each_key("rotate-key --overlap 1h", "the-next-password");
@@ -154,9 +154,18 @@ fn rotate_the_keys(fleet: &mut Fleet) {
     fleet.verify();
 }
 
-fn restore_over_recreated_keys(fleet: &mut Fleet) {
+/// The applications hold a password that the backup has too, so neither kind of restore may disturb them.
+fn restore_earlier_keys(fleet: &mut Fleet) {
     fleet.site.require_logins();
-    fleet.site.restore_earlier_keys();
+    let site = &fleet.site;
+    site.admin("access add-key retired --subscribe *").ok();
+    site.with_backup("backup --without-configs");
+    site.admin("access remove-key retired").ok();
+    site.for_each_key("rotate-key --overlap 1h", "the-password-after-the-backup");
+    for (line, is_revived) in [("restore", false), ("restore --revive", true)] {
+        site.with_backup(line);
+        assert_eq!(site.admin("access list").ok().contains("retired"), is_revived, "{line}");
+    }
     fleet.watch(RECOVERY);
     fleet.verify();
 }

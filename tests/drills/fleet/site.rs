@@ -38,7 +38,7 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Starts a cluster without keys, which has a backup of earlier keys with the fleet's names and password.
+    /// Starts a cluster without keys.
     pub(super) fn start(
         folder: &Path,
         shape: Shape,
@@ -71,7 +71,7 @@ impl Site {
                 .set("nacos.grpc", format!("{}:9848", host.ip));
             Rollcall::on(options, &cluster.data_dir(index))
         });
-        let site = Self {
+        Self {
             nodes,
             contact: shape.iter().position(|it| it.has_role("session")).expect("a session node"),
             operator_key: None,
@@ -79,13 +79,7 @@ impl Site {
             folder: folder.to_owned(),
             network,
             _cluster: cluster,
-        };
-        site.add_application_keys();
-        site.admin("backup").arg(folder.join(BACKUP_FILE)).ok();
-        for name in key_names() {
-            site.admin("access remove-key").arg(name).ok();
         }
-        site
     }
 
     /// The indexes of the nodes that have this role.
@@ -123,7 +117,10 @@ impl Site {
             return;
         }
         self.admin("access add-key anonymous --publish * --subscribe * --read-config *").ok();
-        self.add_application_keys();
+        self.for_each_key(
+            "add-key --publish shop-*,open-* --subscribe * --read-config *",
+            PASSWORD,
+        );
         self.admin(&format!(
             "access add-key anonymous --publish open-* --subscribe open-*,{SETTINGS}"
         ))
@@ -133,13 +130,6 @@ impl Site {
             .ok();
         let secret = added.split_whitespace().last().expect("a secret");
         self.operator_key = Some(format!("operator:{secret}"));
-    }
-
-    fn add_application_keys(&self) {
-        self.for_each_key(
-            "add-key --publish shop-*,open-* --subscribe * --read-config *",
-            PASSWORD,
-        );
     }
 
     /// Runs a command of `rollcall access` that sets a password, for the key of each application.
@@ -154,8 +144,9 @@ impl Site {
         }
     }
 
-    pub(crate) fn restore_earlier_keys(&self) {
-        self.admin("restore").arg(self.folder.join(BACKUP_FILE)).ok();
+    /// Runs `backup` or `restore` with the site's file.
+    pub(crate) fn with_backup(&self, line: &str) {
+        self.admin(line).arg(self.folder.join(BACKUP_FILE)).ok();
     }
 
     /// Makes a firewall refuse the applications' connections to a node.
