@@ -119,6 +119,14 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.leases.machine.check_invariants()
     }
 
+    /// Ends the leases that were registered with a certificate whose name is revoked.
+    pub fn end_leases_of_certificates(&mut self, is_revoked: impl Fn(&str) -> bool) {
+        let has_ended = |holder: &Caller| {
+            holder.principal.as_ref().is_some_and(|it| it.is_certificate() && is_revoked(&it.name))
+        };
+        self.run_leases(|machine, out| machine.retain(|holder, _| !has_ended(holder), out));
+    }
+
     pub(super) fn end_denied_leases(&mut self) {
         let guard = self.options.guard.clone();
         self.run_leases(|machine, out| {

@@ -20,7 +20,7 @@ use rollcall_io::executor::{self, CoreAssignment};
 use rollcall_io::host::{memory_bytes, random};
 use rollcall_io::links::LinkEndpoint;
 use rollcall_io::net::{NetOptions, TransportKind};
-use rollcall_io::tls::{LinkTls, PortTls, TlsClientFiles};
+use rollcall_io::tls::{ClientRevocations, LinkTls, PortTls, TlsClientFiles};
 use rollcall_protocol::model::names::{Name, NodeCore, NodeId};
 use rollcall_protocol::support::budget::MemoryBudget;
 use rollcall_protocol::support::listing_memory::ListingMemory;
@@ -57,6 +57,7 @@ pub(crate) struct CorePlan {
     pub(crate) dns: dns::DnsOptions,
     pub(crate) nacos_tls: Option<PortTls>,
     pub(crate) links_tls: Option<LinkTls>,
+    pub(crate) revocations: ClientRevocations,
     /// The certificate authorities for other data centers.
     pub(crate) trust: Option<TlsClientFiles>,
     pub(crate) setup: EngineSetup,
@@ -96,6 +97,7 @@ impl CorePlan {
             dns: dns::DnsOptions::from_config(config),
             nacos_tls: ports.tls.nacos_grpc(),
             links_tls: ports.tls.links(),
+            revocations: ports.tls.client_revocations(),
             trust: config.tls.trust(),
             nacos: ApiOptions {
                 zone: Name::from(config.node.zone.as_str()),

@@ -254,7 +254,9 @@ async fn prepare_core(
     let keeps_connections = assignment.core.0 == 0 && plan.serves_clients;
     let follower = Follower::new(&plan.setup.session_options, keeps_connections, host::random());
     let federation = Federation::new(assignment.wake_handle.clone(), follower, plan.trust.clone());
-    let frontends = Frontends { bolt: net, apis: Rc::clone(apis), dns: None, federation };
+    let revocations = plan.revocations.clone();
+    let frontends =
+        Frontends { bolt: net, apis: Rc::clone(apis), dns: None, federation, revocations };
     let mut worker =
         Worker::new(handler, frontends, mesh, links, files).with_history(plan.history.clone());
     match worker.prepare_journal(wakeup).await {

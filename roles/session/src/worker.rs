@@ -26,6 +26,7 @@ use rollcall_io::file::AsyncDirectory;
 use rollcall_io::host::cpu_wait::CpuWaitMeter;
 use rollcall_io::links::PeerMessenger;
 use rollcall_io::net::Net;
+use rollcall_io::tls::ClientRevocations;
 use rollcall_protocol::machine::{Instant, Now, earliest};
 use rollcall_protocol::model::names::CoreId;
 
@@ -57,6 +58,8 @@ pub struct Frontends {
     pub dns: Option<Rc<Dns>>,
     /// The connections to other data centers.
     pub federation: Federation,
+    /// The client certificates whose leases must end.
+    pub revocations: ClientRevocations,
 }
 
 /// The host of a core's machine.

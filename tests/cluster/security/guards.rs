@@ -2,7 +2,7 @@
 
 mod clients;
 mod config_store;
-mod tunnel;
+pub(super) mod tunnel;
 
 use std::net::{Ipv4Addr, TcpListener};
 

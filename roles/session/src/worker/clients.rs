@@ -49,7 +49,13 @@ impl CoreIo {
 impl ClientIo for CoreIo {
     fn read_sockets(&mut self) -> bool {
         let unread_for = self.frontends.bolt.busy_since_poll(self.now().monotonic);
-        let has_input = self.poll_sockets();
+        let mut has_input = self.poll_sockets();
+        // The transports close the connections of these certificates, but a lease has none.
+        if let Some(revoked) = self.frontends.revocations.take() {
+            let gateway = &self.frontends.apis.gateway;
+            gateway.update(|table| table.end_leases_of_certificates(|name| revoked.contains(name)));
+            has_input = true;
+        }
         if unread_for >= limits::ADMISSION_TURN_WHEN_BEHIND {
             self.catch_up_with_sockets(unread_for);
         }

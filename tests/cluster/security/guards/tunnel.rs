@@ -12,7 +12,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 /// Forwards connections to `server` with the certificate `name`, and returns the address to connect to.
-pub(super) fn open(server: SocketAddr, certificates: &Certificates, name: &str) -> SocketAddr {
+pub(crate) fn open(server: SocketAddr, certificates: &Certificates, name: &str) -> SocketAddr {
     let certificate = |name: &str| {
         CertificateDer::from_pem_file(certificates.file(&format!("{name}.pem")))
             .expect("a certificate")

@@ -8,7 +8,7 @@ import com.alibaba.nacos.client.config.utils.SnapShotSwitch;
 import com.google.gson.JsonObject;
 import java.util.Properties;
 
-/** The commands for the config client of Nacos. Snapshots are off, so every value comes from a server. */
+/** The commands for the config client of Nacos. Snapshots are off by default, so every value comes from a server. */
 final class NacosConfigCommands {
     private static final String GROUP = "DEFAULT_GROUP";
 
@@ -37,7 +37,7 @@ final class NacosConfigCommands {
     }
 
     private void connect(JsonObject command) throws NacosException {
-        SnapShotSwitch.setIsSnapShot(false);
+        SnapShotSwitch.setIsSnapShot(command.has("snapshots"));
         Properties properties = new Properties();
         properties.setProperty("serverAddr", Commanded.servers(command));
         if (Commanded.text(command, "instance") != null) {
