@@ -41,6 +41,7 @@ fn credential(who: &str) -> Markup {
         ("certificate", name) => sentence!("caller.certificate", name = name),
         ("token", "") => sentence!("caller.token"),
         ("loopback", "") => sentence!("caller.loopback"),
+        ("local", "token") => sentence!("caller.local_token"),
         ("anybody", "") => sentence!("caller.anybody"),
         ("operator", "") => sentence!("caller.operator"),
         _ => html! { (who) },

@@ -184,12 +184,12 @@ fn a_user_that_is_created_again_has_none_of_the_earlier_logins() {
 
 #[test]
 fn a_restore_into_an_open_registry_keeps_the_bolt_clients_that_sign() {
-    let node = Rollcall::with(Options::cores(2).with_nacos());
+    let [lost, empty] = [(); 2].map(|()| Cluster::of(1));
+    let node = lost.start_all_with_nacos().remove(0);
     let [a, b] = ["a", "b"].map(|name| Key::add(&node, name, ALL));
     let backup = Cli::line("backup").at(node.addresses.meta).ok();
-    for name in ["a", "b"] {
-        run_access_ok(&node, &["remove-key", name]);
-    }
+    drop(node);
+    let node = empty.start_all_with_nacos().remove(0);
     let _clients = [(&a, "x"), (&b, "y"), (&user("b", "wrong"), "z")].map(|(key, service)| {
         let mut client = node.client();
         publish(&mut client, key, service, "127.0.0.1:1");

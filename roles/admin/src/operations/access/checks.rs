@@ -1,13 +1,11 @@
 //! The reasons to refuse a change of keys or roles that are the same for every kind of change.
 
-use rollcall_base::config::redaction::{redact, redact_echo};
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::ApiError;
-use rollcall_cluster::link::Secret;
 use rollcall_core::limits;
-use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, closed, derive_secret};
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, closed};
 use rollcall_meta_core::features::StoredFeature;
-use rollcall_meta_core::{MetaCommand, MetaState};
 use rollcall_protocol::nacos::credentials::is_issued_token;
 
 use super::administrators::Demotion;
@@ -15,6 +13,7 @@ use super::effects;
 use super::error::AccessError;
 use super::plan;
 use crate::node::{AdminNode, check_supported};
+use crate::operations::public_names;
 use crate::queries::gather;
 
 pub(super) const NO_ROOT_SECRET: &str = "access keys are derived from the cluster secret, and this cluster has none; set [cluster] secret_file";
@@ -28,9 +27,9 @@ pub(crate) async fn obstacle(
     anyway: bool,
 ) -> Result<Option<String>, ApiError> {
     let refuse = |why: &str| Ok(Some(why.to_owned()));
-    let Some(root) = &access.root_secret else {
+    if access.root_secret.is_none() {
         return refuse(NO_ROOT_SECRET);
-    };
+    }
     if !key.is_plain() && name == ANONYMOUS {
         return refuse(
             "the key anonymous stands for clients without credentials, so it has no password and cannot be rotated",
@@ -48,7 +47,7 @@ pub(crate) async fn obstacle(
     if AccessKey::find(&node.meta(), name).is_some() {
         return Ok(None);
     }
-    if reveals_secret(&node.meta(), root, name) {
+    if is_issued_token(name) || !public_names::admit(access, &node.meta(), name) {
         return refuse("a key name is public, and must not contain a secret");
     }
     let is_first = !closed::is_closed(&node.meta());
@@ -68,24 +67,6 @@ pub(crate) async fn obstacle(
     let limit = limits::ACCESS_KEYS_MAX;
     let is_full = node.meta().values_in(AccessKey::id("").group()).count() >= limit;
     Ok(is_full.then(|| format!("the limit of {limit} access keys is reached")))
-}
-
-/// Whether a name is a login token, or contains a secret of this registry. The shape of a secret is not
-/// enough, because identity providers issue user ids of that shape.
-fn reveals_secret(meta: &MetaState, root: &Secret, name: &str) -> bool {
-    // The prefix hides the shape, so the two differ only in the admin token and the cluster secret.
-    let has_configured = |part: &str| {
-        let text = format!("x{part}");
-        redact(&text) != redact_echo(&text)
-    };
-    let words = name.split(|it: char| !it.is_ascii_alphanumeric() && !"-_".contains(it));
-    let has_generated = |(owner, key): (&Box<str>, &AccessKey)| {
-        key.generated_secrets(0).any(|it| name.contains(&derive_secret(root, owner, it)))
-    };
-    is_issued_token(name)
-        || words.chain([name]).any(has_configured)
-        || name.len() >= derive_secret(root, name, 0).len()
-            && AccessKey::all(meta).iter().any(has_generated)
 }
 
 /// Checks the commands of one step.
