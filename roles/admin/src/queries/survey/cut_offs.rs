@@ -254,7 +254,7 @@ mod tests {
             if port == 30 {
                 client.add(AccessLoss::Publisher(shop.clone()));
             }
-            found.add(client, &change, 0);
+            found.add(client, &change);
         }
 
         let lines = found.lines("cuts off");
