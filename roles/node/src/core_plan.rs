@@ -129,12 +129,7 @@ impl CorePlan {
                 listing: listing_options(config),
                 settings_lost: persisted.settings_lost,
                 zone: Name::from(config.node.zone.as_str()),
-                cancel_policy: CancelPolicy {
-                    loopback: config.admin.trusts_loopback_without_keys()
-                        && !config.is_bolt_weaker_than_admin(),
-                    is_loopback_temporary: config.admin.trust_loopback.is_none(),
-                    others: config.admin.cancel_address_from.clone().into(),
-                },
+                cancel_policy: cancel_policy(config),
                 listeners: Arc::new(|_| vec![Box::new(ConnectionLog)]),
             },
         }
@@ -198,6 +193,15 @@ fn session_options(config: &Config, memory: MemoryShares) -> SessionOptions {
             at_ms: Clock::now().wall_ms,
             return_grace: config.data.return_grace,
         }),
+    }
+}
+
+fn cancel_policy(config: &Config) -> CancelPolicy {
+    let admin = &config.admin;
+    CancelPolicy {
+        loopback: admin.trusts_loopback_without_keys() && !config.is_bolt_weaker_than_admin(),
+        is_loopback_temporary: admin.trust_loopback.is_none(),
+        others: admin.cancel_address_from.clone().into(),
     }
 }
 

@@ -20,15 +20,8 @@ use crate::{clock, login_setup, membership, release_check, time_scale};
 
 /// What a start writes only after it has created the settings file. The lock comes before, and
 /// `access.root` is put into an empty directory for a recovery.
-const LATER_FILES: [&str; 7] = [
-    "journal",
-    "journal.begun",
-    "history",
-    "node",
-    "raft.redb",
-    "standalone",
-    local_token::TOKEN_FILE,
-];
+const LATER_FILES: [&str; 6] =
+    ["journal.begun", "history", "node", "raft.redb", "standalone", local_token::TOKEN_FILE];
 
 /// The state that the node finds in its data directory.
 pub(crate) struct PersistedState {
@@ -52,10 +45,13 @@ pub(crate) fn lock_directory(config: &mut Config) -> Result<DataDirectory, Start
 
 /// Whether the settings file of an earlier run is missing. That is an error unless the node can get
 /// the settings from its cluster, because it would serve everybody without its access keys.
-pub(crate) fn check_settings_lost(config: &Config) -> Result<bool, StartError> {
+pub(crate) fn check_settings_lost(config: &Config, was_used: bool) -> Result<bool, StartError> {
     let directory = &config.node.data_dir;
     let has = |name: &str| directory.join(name).exists();
-    if SettingsStore::exists_in(directory) || !LATER_FILES.into_iter().any(has) {
+    // A journal on its own was copied here.
+    let has_own_journal = has("journal") && (was_used || has("access.root"));
+    let had_settings = has_own_journal || LATER_FILES.into_iter().any(has);
+    if SettingsStore::exists_in(directory) || !had_settings {
         return Ok(false);
     }
     let is_member = config.cluster.is_enabled() && has(membership::node_id::FILE);

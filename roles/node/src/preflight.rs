@@ -49,7 +49,7 @@ pub fn check(config: &Config) -> Result<Findings, StartError> {
         Err(error) => obstacles.push(unusable(&error).to_string()),
         Ok(()) if is_running || !directory.exists() => {}
         Ok(()) => {
-            check_settings_lost(config)?;
+            check_settings_lost(config, DataDirectory::last_locked_at(directory).is_ok())?;
             inspect_journals(config, directory, cores)?;
             match copy_files(directory) {
                 Ok(copy) => open_files(config, copy.path()).map_err(|why| {

@@ -11,6 +11,7 @@ use rollcall_base::host;
 use rollcall_base::messages::MeshMessage;
 use rollcall_io::executor::mesh::{self, Mesh};
 use rollcall_io::executor::{self, CoreAssignment, RunningCore, WakeHandle, signal};
+use rollcall_io::file::DataDirectory;
 use rollcall_io::http::HttpListener;
 use rollcall_meta_core::cluster::ClusterId;
 
@@ -32,11 +33,9 @@ pub(crate) fn start_and_serve(
     mut signals: signal::Signals,
 ) -> Result<(), StartError> {
     let assignments = assign_cores(&config)?;
-    // Held until the process ends.
-    let directory = lock_directory(&mut config)?;
-    let settings_lost = check_settings_lost(&config)?;
+    let directory = lock_directory(&mut config)?; // Held until the process ends.
+    let settings_lost = check_directory(&config, &directory)?;
     let ((store, admin_state), path) = (open_settings(&config, &directory)?, directory.path());
-    log_directory_problems(&directory, settings_lost);
     let ports = bind_ports(&config, assignments.len())?;
     let local_token = create_local_token(path, &admin_addresses(&ports));
     // After binding: a previous process's io_uring rings hold its ports, so they have released
@@ -57,16 +56,14 @@ pub(crate) fn start_and_serve(
     let (bolt, nacos, addresses) = (ports.bolt[0], ports.nacos(), listening_addresses(&ports));
     let join = |listeners| prepare_cluster(&config, directory.path(), &mut plan, listeners, bolt);
     let mut cluster = ports.links.map(join).transpose()?;
-    let raft = cluster.as_mut().map(ClusterSetup::start_raft);
-    let raft = raft.transpose().map_err(StartError::Unavailable)?.flatten();
+    let raft = start_raft(cluster.as_mut())?;
     plan.history = history::start(&config, &plan)?;
     let started = start_cores(&plan, assignments, ports.clients, meshes, &mut signals)?;
     let Some((mut cores, gates)) = started else {
         return stop_during_startup();
     };
     if let Some(cluster) = &mut cluster {
-        cluster.recovered = gates.recovered;
-        cluster.has_settings = store.cluster().is_some();
+        (cluster.recovered, cluster.has_settings) = (gates.recovered, store.cluster().is_some());
     }
     let served = ControlInputs {
         gates,
@@ -99,6 +96,17 @@ pub(crate) fn start_and_serve(
     // After an error no core was asked to stop, so they end with the process.
     cores.extend(raft.into_iter().chain(served?));
     join_all(cores, plan.history)
+}
+
+/// Returns whether the settings are lost, which only a node of a cluster survives.
+fn check_directory(config: &Config, directory: &DataDirectory) -> Result<bool, StartError> {
+    let settings_lost = check_settings_lost(config, directory.was_used())?;
+    log_directory_problems(directory, settings_lost);
+    Ok(settings_lost)
+}
+
+fn start_raft(cluster: Option<&mut ClusterSetup>) -> Result<Option<RunningCore>, StartError> {
+    cluster.map_or(Ok(None), ClusterSetup::start_raft).map_err(StartError::Unavailable)
 }
 
 /// Sets the id that followers see. A cluster node keeps the `stored` one until it has joined.
