@@ -126,7 +126,7 @@ fn two_nodes_of_a_cluster_know_each_other_afterwards() {
     let (seen, seen_by) = (seen.expect("a peer"), seen_by.expect("a peer"));
     assert_eq!(seen.hello.identity, hello(2).identity);
     assert_eq!(seen_by.hello, hello(1));
-    assert_eq!((seen.protocol, seen.clock_ahead_ms), (16, None));
+    assert_eq!((seen.protocol, seen.clock_ahead_ms), (17, None));
     assert_eq!(seen.hello.purpose, LinkPurpose::RAFT);
 }
 
