@@ -217,7 +217,7 @@ impl Guard {
             Principal::key(name, key.generation()).with_proof(Proof::Secret(born_ms))
         });
         let mut attempt =
-            Attempt::new(GuessTarget::of_name(name), &parts, principal.is_some().then_some(kind));
+            Attempt::new(GuessTarget::of_name(name), parts, principal.is_some().then_some(kind));
         attempt.is_key_missing = keys.find(name).is_none();
         Some(Verification { attempt, principal })
     }

@@ -68,20 +68,26 @@ pub struct Attempt {
 }
 
 impl Attempt {
-    /// Describes the check of a credential that consists of `parts`. `right` is its kind, unless it is wrong.
-    pub fn new(target: GuessTarget, parts: &[&str], right: Option<SecretKind>) -> Self {
-        let result = right.ok_or_else(|| {
-            let add = |hash: Sha256, part: &&str| hash.chain_update(part).chain_update([0xff]);
-            let digest = parts.iter().fold(Sha256::new(), add).finalize();
-            std::array::from_fn(|at| digest[at])
-        });
-        Self { target, result, is_key_missing: false }
+    /// Describes the check of a credential that consists of two parts. `right` is its kind, unless it is wrong.
+    pub fn new(target: GuessTarget, [name, secret]: [&str; 2], right: Option<SecretKind>) -> Self {
+        Self::of_bytes(target, name, secret.as_bytes(), right)
     }
 
     /// Describes the check of a chosen password.
     pub fn of_password(claim: &PasswordClaim, is_right: bool) -> Self {
-        let parts = [&claim.name, &*String::from_utf8_lossy(claim.password())];
-        Self::new(GuessTarget::of_name(&claim.name), &parts, is_right.then_some(SecretKind::Chosen))
+        let right = is_right.then_some(SecretKind::Chosen);
+        Self::of_bytes(GuessTarget::of_name(&claim.name), &claim.name, claim.password(), right)
+    }
+
+    fn of_bytes(target: GuessTarget, name: &str, secret: &[u8], right: Option<SecretKind>) -> Self {
+        let result = right.ok_or_else(|| {
+            // Two guesses must count alike whether the name has a password, a generated secret or no key.
+            let significant = secret[..secret.len().min(limits::PASSWORD_BYTES_MAX)].trim_ascii();
+            let hash = Sha256::new().chain_update(name).chain_update([0xff]);
+            let digest = hash.chain_update(significant).finalize();
+            std::array::from_fn(|at| digest[at])
+        });
+        Self { target, result, is_key_missing: false }
     }
 
     /// Whether a throttle would record nothing of it. Its verdict then depends only on [`Throttle::delay`].
@@ -287,11 +293,11 @@ mod tests {
 
     fn right(target: GuessTarget) -> Attempt {
         let kind = if target == AdminToken { SecretKind::Chosen } else { SecretKind::Generated };
-        Attempt::new(target, &[], Some(kind))
+        Attempt::new(target, [""; 2], Some(kind))
     }
 
     fn wrong(target: GuessTarget, guess: usize) -> Attempt {
-        Attempt::new(target, &[&guess.to_string()], None)
+        Attempt::new(target, ["", &guess.to_string()], None)
     }
 
     /// Guesses until the address must wait one second.
@@ -338,7 +344,7 @@ mod tests {
 
     #[test]
     fn an_established_key_is_not_delayed_but_a_chosen_secret_is() {
-        let password = Attempt::new(key("orders"), &[], Some(SecretKind::Chosen));
+        let password = Attempt::new(key("orders"), [""; 2], Some(SecretKind::Chosen));
         let cases = [(right(key("orders")), true), (right(AdminToken), false), (password, false)];
         for (attempt, is_exempt) in cases {
             let mut throttle = Throttle::default();
@@ -356,7 +362,7 @@ mod tests {
         let mut throttle = Throttle::default();
         exhaust(&mut throttle, key("orders"));
 
-        let token = Attempt::new(key("orders"), &[], Some(SecretKind::Token));
+        let token = Attempt::new(key("orders"), [""; 2], Some(SecretKind::Token));
 
         assert_eq!(throttle.judge(NOW, REMOTE, &token), Verdict::Right);
     }

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bincode::Options;
+use rollcall_meta_core::auth::{AccessKeys, Proof};
 use rollcall_protocol::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +96,18 @@ pub fn decode(bytes: &[u8], protocol: u8, wall_ms: u64) -> Option<LeaseMessage> 
         OldContent::Offered(OldOutcome::Ended(stamp)) => LeaseContent::Outranked(stamp),
     };
     Some(LeaseMessage { call, content })
+}
+
+/// Lets a caller from a link without proofs rest on the current secret of its key, so that the next change of that secret ends its lease.
+pub fn assume_proofs(message: &mut LeaseMessage, protocol: u8, keys: &AccessKeys) {
+    let Some(caller) = message.caller_mut().filter(|_| protocol < PROOF_PROTOCOL) else {
+        return;
+    };
+    let proofs = [caller.principal.as_ref(), caller.login.as_deref()].map(|holder| {
+        let key = holder.filter(|it| !it.is_certificate()).and_then(|it| keys.find(&it.name));
+        key.map_or(Proof::Lasting, |key| Proof::Secret(key.born_ms))
+    });
+    caller.set_proofs(proofs);
 }
 
 /// The layout of a [`LeaseMessage`] before protocol 12. These types have the names that `tests/golden/nodes/3.json` records.

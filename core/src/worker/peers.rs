@@ -191,7 +191,12 @@ impl PeerDriver {
             }
             PeerArrival::Lease { sender, protocol, bytes } => {
                 match older_peers::leases::decode(&bytes, protocol, host.engine().now().wall_ms) {
-                    Some(message) => {
+                    Some(mut message) => {
+                        older_peers::leases::assume_proofs(
+                            &mut message,
+                            protocol,
+                            host.table().guard().keys(),
+                        );
                         gateway::on_lease_event(host, LeaseEvent::Message(Box::new(message)))
                     }
                     None => host.perform(WorkerEffect::MalformedLease(sender)),

@@ -39,6 +39,9 @@ const KEY_BATCH_BYTES_MAX: usize = 64 << 10;
 /// The number of persistent instances in one request. Each has about 8 KiB at most, or twice that as JSON.
 const INSTANCE_BATCH_MAX: usize = 32;
 
+const LOSES_ACCESS: &str = "nothing was restored: the keys in the backup would end the trust in loopback before the rest is stored; \
+run the command on the node's host with sudo, or set ROLLCALL__ADMIN__TOKEN to the content of local.token in its data directory";
+
 /// The node's backup. It is received whole first, so that a failure prints nothing.
 pub fn back_up(client: &CommandClient, with_configs: bool) -> Result<Output, StatusError> {
     fetch(client, if with_configs { "" } else { "?configs=false" })
@@ -113,8 +116,12 @@ fn restore_file(
     check_features(client, &file.settings)?;
     let entries = RestoredEntries::check(client, file.configs)?;
     let query = RestoreQuery::new(&file.settings, args);
-    let skipped = preview::warn_about_secrets(client, &file.settings, &query)?;
-    let mut report = match restore_settings(client, &file.settings, &query, &skipped)? {
+    let preview = preview::warn_about_secrets(client, &file.settings, &query)?;
+    let has_more = !entries.records.is_empty() || !file.settings.values().flatten().all(is_key);
+    if preview.ends_local_trust && has_more {
+        return Err(StatusError::Refused(LOSES_ACCESS.to_owned()));
+    }
+    let mut report = match restore_settings(client, &file.settings, &query, &preview.skipped)? {
         1 => "Restored 1 setting".to_owned(),
         count => format!("Restored {count} settings"),
     };

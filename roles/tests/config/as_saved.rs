@@ -142,6 +142,8 @@ fn a_misspelled_variable_for_a_credential_stops_a_node_and_warns_a_command() {
         ("ROLLCALL_ACCESS_TOKEN_FILE", "ADMIN__TOKEN_FILE"),
         ("ROLLCALL_ACCESS_FIRST_PASSWORD", "ACCESS__FIRST_PASSWORD"),
         ("ROLLCALL_ADMIN_PASSWORD", "ACCESS__FIRST_PASSWORD"),
+        ("ROLLCALL_ROOT_PASSWORD", "ACCESS__FIRST_PASSWORD"),
+        ("ROLLCALL_API_TOKEN", "ADMIN__TOKEN"),
         ("ROLL_CALL_FIRST_PASWORD", "ACCESS__FIRST_PASSWORD"),
         ("rollcall.access.first-password", "ACCESS__FIRST_PASSWORD"),
         ("rollcall__access__first_password_file", "ACCESS__FIRST_PASSWORD_FILE"),

@@ -86,6 +86,8 @@ pub struct VersionQuery {
     pub limit: usize,
     /// Whether to set [`VersionPage::may_lack_later`], which reads all later versions.
     pub checks_gaps: bool,
+    /// Whether to include the versions from before the deletion of a namespace, for a reader of all entries.
+    pub includes_former: bool,
 }
 
 /// The result of a [`VersionQuery`].

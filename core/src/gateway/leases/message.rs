@@ -128,12 +128,19 @@ impl LeaseMessage {
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut message, proofs): (Self, Option<[Proof; 2]>) =
             bincode::DefaultOptions::new().deserialize(bytes).ok()?;
-        if let LeaseContent::Write(LeaseWrite { caller, .. })
-        | LeaseContent::Offer(LeaseOffer { holder: caller, .. }) = &mut message.content
-        {
+        if let Some(caller) = message.caller_mut() {
             caller.set_proofs(proofs?);
         }
         Some(message)
+    }
+
+    /// The client behind a request, or `None` for a response.
+    pub(crate) fn caller_mut(&mut self) -> Option<&mut Caller> {
+        match &mut self.content {
+            LeaseContent::Write(LeaseWrite { caller, .. })
+            | LeaseContent::Offer(LeaseOffer { holder: caller, .. }) => Some(caller),
+            _ => None,
+        }
     }
 
     /// Whether it passes a lease to its home, or to the node that keeps its copy.

@@ -5,6 +5,7 @@ use rollcall_protocol::refusal::RefusalKind;
 
 use super::*;
 use crate::gateway::leases::LeaseAction;
+use crate::gateway::tests::{guard, key};
 
 const OLD_PROTOCOLS: [u8; 2] = [10, 11];
 const STAMP: u64 = 1_800_000_000_000;
@@ -200,4 +201,20 @@ fn a_truncated_message_and_a_response_with_a_login_are_malformed() {
     let login = &WRITE_WITH_LOGIN[WRITE.len()..];
 
     assert!(decode(&bytes_of(&format!("{STORED}{login}")), 10, ARRIVED_MS).is_none());
+}
+
+#[test]
+fn a_lease_from_a_link_without_proofs_rests_on_the_current_secret_of_its_key() {
+    let guard = guard(&[("a", key(&["*"], &[], 7))]);
+    let principal = Some(Principal::key("a", 7).with_proof(Proof::Secret(5)));
+    let sent = LeaseOffer { holder: Caller { principal, ..caller() }, ..offer() };
+
+    let proofs = [PROOF_PROTOCOL - 1, PROOF_PROTOCOL].map(|protocol| {
+        let mut message =
+            decode(&encode_offer(sent.clone(), protocol), protocol, ARRIVED_MS).unwrap();
+        assume_proofs(&mut message, protocol, guard.keys());
+        message.caller_mut().unwrap().proofs()[0]
+    });
+
+    assert_eq!(proofs, [Proof::Secret(7), Proof::Secret(5)]);
 }

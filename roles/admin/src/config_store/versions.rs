@@ -78,6 +78,7 @@ impl<'a> VersionSearch<'a> {
                 key: self.key.clone(),
                 below,
                 limit: size,
+                includes_former: rights.may_read_all(),
                 ..VersionQuery::default()
             };
             let page = node.config_versions(query).await?.versions;
@@ -105,8 +106,11 @@ impl<'a> VersionSearch<'a> {
 /// Like [`super::key_in`], but an entry that was deleted from an alias of the default namespace keeps its history.
 pub(crate) async fn key_in(node: &dyn AdminNode, params: &Params) -> Result<ConfigKey, ApiError> {
     let (literal, resolved) = (literal_key_in(params)?, super::key_in(node, params)?);
-    let has_own_history =
-        literal != resolved && !newest(node, &literal, u64::MAX, false).await?.versions.is_empty();
+    let has_own_history = literal != resolved
+        && !newest(node, &ConfigRights::default(), &literal, u64::MAX, false)
+            .await?
+            .versions
+            .is_empty();
     Ok(if has_own_history { literal } else { resolved })
 }
 
@@ -148,8 +152,10 @@ pub(crate) async fn load(
     };
     let end = last_id(node);
     let summary = match id {
-        Some(id) => newest(node, key, id, false).await?.versions.into_iter().find(|it| it.id == id),
-        None => last_change(node, key).await?,
+        Some(id) => {
+            newest(node, rights, key, id, false).await?.versions.into_iter().find(|it| it.id == id)
+        }
+        None => last_change(node, rights, key).await?,
     };
     let summary = summary.ok_or_else(missing)?;
     let sides = summary.before.iter().chain(&summary.after);
@@ -175,10 +181,11 @@ pub(crate) async fn load(
 /// The change that led to the entry's present state. It fails if the history may lack a later one.
 async fn last_change(
     node: &dyn AdminNode,
+    rights: &ConfigRights,
     key: &ConfigKey,
 ) -> Result<Option<VersionSummary>, ApiError> {
     let (end, store) = (last_id(node), node.meta().configs().clone());
-    let page = newest(node, key, end, true).await?;
+    let page = newest(node, rights, key, end, true).await?;
     let last = match page.versions.as_slice() {
         [] => return Ok(None),
         [stop, publish] if is_promotion(publish, stop) => publish,
@@ -210,10 +217,13 @@ fn md5_of(side: &Option<EntrySummary>) -> Option<&str> {
 /// The page with the two newest versions of an entry up to the id `end`.
 async fn newest(
     node: &dyn AdminNode,
+    rights: &ConfigRights,
     key: &ConfigKey,
     end: u64,
     checks_gaps: bool,
 ) -> Result<VersionPage, ApiError> {
     let (key, below) = (Some(key.clone()), end.checked_add(1));
-    Ok(node.config_versions(VersionQuery { key, below, skip: 0, limit: 2, checks_gaps }).await?)
+    let includes_former = rights.may_read_all();
+    let query = VersionQuery { key, below, skip: 0, limit: 2, checks_gaps, includes_former };
+    Ok(node.config_versions(query).await?)
 }

@@ -4,35 +4,60 @@
 
 use std::convert::Infallible;
 
+use rollcall_core::gateway::Caller;
 use rollcall_core::gateway::stored::WriteStep;
+use rollcall_meta_core::auth::{AdminRole, EffectiveKey};
 use rollcall_meta_core::cluster_settings::deleted_namespaces::DeletedNamespaces;
 use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigStore, ConfigWrite, DEFAULT_NAMESPACE,
     DraftChange,
 };
 use rollcall_meta_core::{MetaState, namespaces};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::settings::{self, UpdateError};
 use crate::node::AdminNode;
 
-/// Prepares the removal of a namespace. The default one cannot be removed.
+/// Prepares the removal of a namespace. The default one cannot be removed, nor one that only its entries keep listed.
 pub(crate) async fn before_removal(
     node: &dyn AdminNode,
     namespace: &str,
-    author: &ConfigAuthor,
-) -> Result<(), UpdateError> {
-    if namespace == DEFAULT_NAMESPACE {
+    caller: &Caller,
+) -> Result<(), Refusal> {
+    settings::catch_up(node).await.map_err(unavailable)?;
+    let is_listed = |state: &MetaState| {
+        let has_entries = state.configs().namespaces().any(|(id, _)| id == namespace);
+        has_entries && !namespaces::is_created(state, namespace)
+    };
+    if namespace == DEFAULT_NAMESPACE || is_listed(&node.meta()) {
         return Ok(());
     }
-    settings::catch_up(node).await?;
     let commands = unlisted_leftovers(node.meta().configs(), namespace);
+    let name = caller.principal.as_ref().map_or("", |it| &it.name);
+    let role = EffectiveKey::find(&node.meta(), name).map(|key| key.power());
+    if !commands.is_empty() && role == Some(AdminRole::Operate) {
+        let message = format!(
+            "permission denied: removing the namespace {namespace} removes its drafts and gray versions, which needs the role administer"
+        );
+        return Err(Refusal::new(RefusalKind::Denied, message));
+    }
+    let author = ConfigAuthor {
+        name: name.into(),
+        address: Some(caller.peer.ip().to_canonical()),
+        protocol: caller.protocol.as_str().into(),
+    };
     for command in commands {
-        node.write_config(ConfigWrite::new(command, author.clone(), node.wall_ms())).await?;
+        let write = ConfigWrite::new(command, author.clone(), node.wall_ms());
+        node.write_config(write).await.map_err(unavailable)?;
     }
     let cut = |state: &MetaState| {
         WriteStep::Finish(DeletedNamespaces::before_removal(state, namespace, node.wall_ms()))
     };
-    commit(node, cut).await
+    commit(node, cut).await.map_err(unavailable)
+}
+
+pub(crate) fn unavailable(error: impl Into<UpdateError>) -> Refusal {
+    error.into().to_refusal(RefusalKind::Unavailable)
 }
 
 /// Prepares the creation of a namespace.

@@ -45,6 +45,9 @@ pub struct RestorePreview {
     /// What the request has and the restore leaves out, because it was ended after the backup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<SkippedCredential>,
+    /// The caller is admitted only as a local program, which the restored keys end.
+    #[serde(default, rename = "endsLocalTrust", skip_serializing_if = "std::ops::Not::not")]
+    pub ends_local_trust: bool,
 }
 
 /// A setting that a restore would change.

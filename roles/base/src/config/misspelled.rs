@@ -21,7 +21,7 @@ const CREDENTIALS: [(&str, [&str; 2], &[&str]); 3] = [
 ];
 const FILE_WORDS: [&str; 3] = ["file", "path", "filename"];
 /// The words that can accompany the name of a credential. Any other marks a variable of someone else.
-const QUALIFIERS: &str = "node session data meta nacos dns cluster tls access admin log first initial user auth security key";
+const QUALIFIERS: &str = "node session data meta nacos dns cluster tls access admin log first initial default root api user auth security key";
 
 /// The variable for a password, token or secret that `variable` resembles.
 pub(super) fn intended_credential(variable: &str, value: &str) -> Option<String> {

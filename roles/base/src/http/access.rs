@@ -215,7 +215,7 @@ impl AccessPolicy {
         right: Option<SecretKind>,
     ) -> Result<bool, Duration> {
         let (name, secret) = given.split_once(':').unwrap_or((given, ""));
-        let attempt = Attempt::new(target, &[name, secret], right);
+        let attempt = Attempt::new(target, [name, secret], right);
         match self.node_guard.judge(peer.ip(), &attempt) {
             Verdict::Wait(wait) => Err(wait),
             Verdict::Right | Verdict::Wrong(_) => Ok(right.is_some()),

@@ -209,7 +209,10 @@ impl admin::AdminNode for Control {
     }
 
     fn config_versions(&self, query: VersionQuery) -> Pending<Result<VersionPage, QueryError>> {
-        let deleted = DeletedNamespaces::of(&self.meta());
+        let deleted = match query.includes_former {
+            true => DeletedNamespaces::default(),
+            false => DeletedNamespaces::of(&self.meta()),
+        };
         Box::pin(Rc::clone(&self.settings).read_history(move |it| it.page(&query, &deleted)))
     }
 

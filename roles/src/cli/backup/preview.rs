@@ -62,15 +62,15 @@ pub(super) fn dry_run(
 }
 
 /// Prints how restoring the access keys among these settings would change their secrets, and which
-/// credentials they lack. Returns what the restore will skip, which its responses name.
+/// credentials they lack. Returns their preview.
 pub(super) fn warn_about_secrets(
     client: &CommandClient,
     sections: &Sections,
     query: &RestoreQuery,
-) -> Result<Vec<SkippedCredential>, StatusError> {
+) -> Result<RestorePreview, StatusError> {
     let preview = fetch(client, sections, query, is_key)?;
     preview.warnings.iter().for_each(|warning| warn(warning));
-    Ok(preview.skipped)
+    Ok(preview)
 }
 
 /// The preview of the settings that `is_included` selects.
@@ -95,6 +95,7 @@ fn fetch(
         let mut part: RestorePreview = client.request_json("POST", &path, &body)?;
         let of_skipped = SkippedCredential::warning(&part.skipped);
         part.warnings.retain(|it| !total.warnings.contains(it) && Some(it) != of_skipped.as_ref());
+        total.ends_local_trust |= part.ends_local_trust;
         total.skipped.extend(part.skipped);
         total.changes.extend(part.changes);
         total.warnings.extend(part.warnings);

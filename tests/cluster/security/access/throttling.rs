@@ -142,7 +142,10 @@ fn a_block_does_not_show_whether_a_user_exists() {
 
         // A block of one name leaves the next one its free attempts.
         let free_attempts = names.map(|name| {
-            let statuses = Vec::from_iter((0..6).map(|guess| status(&node, &wrong(&name, guess))));
+            // bcrypt reads only the start of a password, so the first eight are one guess.
+            let long = (0..8).map(|guess| user(&name, &format!("{}{guess}", "x".repeat(80))));
+            let guesses = long.chain((1..6).map(|guess| wrong(&name, guess)));
+            let statuses = Vec::from_iter(guesses.map(|it| status(&node, &it)));
             assert!((6..GUESSES).any(|guess| status(&node, &wrong(&name, guess)) == 429), "{name}");
             statuses
         });

@@ -152,3 +152,24 @@ fn a_node_that_has_not_joined_trusts_only_its_token() {
     assert_eq!(http::anonymous(node.addresses.meta, "GET", CHANGE).status, 401);
     assert_ne!(http::get(node.addresses.meta, CHANGE).status, 401);
 }
+
+#[test]
+fn a_restore_that_would_lock_itself_out_changes_nothing() {
+    let (folder, nodes) = (
+        tempfile::tempdir().expect("a folder"),
+        [(); 2].map(|()| Rollcall::with(Options::cores(1))),
+    );
+    let ([source, empty], file) = (&nodes, folder.path().join("backup.json"));
+    Cli::line("config set db secret").at(source.addresses.meta).ok();
+    Key::add(source, "orders", &["--read-config=*"]);
+    Cli::line("backup").arg(&file).at(source.addresses.meta).ok();
+    let token = fs::read_to_string(empty.data_dir().join("local.token")).expect("a token");
+    local_token::hide(empty.data_dir());
+    let restore = || Cli::line("restore").arg(&file).at(empty.addresses.meta);
+
+    let refused = restore().result().expect_err("no token");
+
+    assert!(refused.contains("nothing was restored"), "{refused}");
+    assert!(!run_access_ok(empty, &["list"]).contains("orders"));
+    assert!(restore().token(Some(token.trim())).ok().contains("1 config entry"));
+}

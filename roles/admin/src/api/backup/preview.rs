@@ -3,6 +3,7 @@
 //! It describes the commands that the restore would commit, so the two cannot disagree.
 
 use rollcall_base::admin_api::backup::{RetainedCredential, SkippedCredential};
+use rollcall_base::http::access::bearer;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AccessRole, SecretChange, closed};
@@ -43,6 +44,9 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
         preview.warnings.push(format!("the restore is refused: {}", openness::explain(&error)));
     }
     let adds_keys = preview.changes.iter().any(|it| it.kind == SettingKind::Key);
+    let has_credential = !call.credential.is_empty() || bearer(call.headers()).is_some();
+    preview.ends_local_trust =
+        adds_keys && !has_credential && call.access.is_trust_temporary && !call.access.is_open;
     if adds_keys && !closed::is_closed(&node.meta()) && !call.access.requires_keys {
         preview.warnings.push(
             "the restore adds the first access keys, which locks out clients without a key unless the key anonymous admits them"

@@ -27,8 +27,12 @@ const LATEST_ROWS: usize = 5;
 /// The section on the page of an entry, if it has versions that the user may read.
 pub(super) async fn latest(context: &PageContext<'_>, key: &ConfigKey) -> Option<Markup> {
     context.configs.check_read(key).ok()?;
-    let query =
-        VersionQuery { key: Some(key.clone()), limit: LATEST_ROWS, ..VersionQuery::default() };
+    let query = VersionQuery {
+        key: Some(key.clone()),
+        limit: LATEST_ROWS,
+        includes_former: context.configs.may_read_all(),
+        ..VersionQuery::default()
+    };
     match context.node.config_versions(query).await {
         Ok(page) => (page.total > 0).then(|| html! {
             h2 { (text("common.versions")) " " span.soft { (figures::count(page.total as u64)) } }

@@ -2,7 +2,6 @@
 
 use rollcall_base::messages::catalog::{NamespaceChange, ToolError, ToolErrorCode};
 use rollcall_core::gateway::stored::WriteStep;
-use rollcall_meta_core::config_store::ConfigAuthor;
 use rollcall_meta_core::namespaces::{self, UnusableId};
 use rollcall_meta_core::{MetaCommand, MetaState, nacos_switches};
 use rollcall_protocol::nacos::PUBLIC_NAMESPACE;
@@ -14,8 +13,8 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use super::context::{Context, Pieces};
 use super::namespaces::find;
 use crate::operations::audit::audit_change;
-use crate::operations::namespace_reuse;
-use crate::operations::settings::{self, UpdateError};
+use crate::operations::namespace_reuse::{self, unavailable};
+use crate::operations::settings;
 
 pub(super) async fn set_switch(
     context: &Context<'_>,
@@ -67,24 +66,12 @@ pub(super) async fn change_namespace(
             }
         }
         NamespaceChange::Remove => {
-            let caller = &context.request.caller;
-            let author = ConfigAuthor {
-                name: caller.principal.as_ref().map_or("", |it| &it.name).into(),
-                address: Some(caller.peer.ip().to_canonical()),
-                protocol: caller.protocol.as_str().into(),
-            };
-            namespace_reuse::before_removal(context.node, id, &author)
-                .await
-                .map_err(unavailable)?;
+            namespace_reuse::before_removal(context.node, id, &context.request.caller).await?;
             let decide = |settings: &MetaState| Ok(namespaces::remove_command(settings, id));
             commit(context, "remove namespace", &params, decide).await?;
         }
     }
     Ok(context.value(&true)?)
-}
-
-fn unavailable(error: UpdateError) -> Refusal {
-    error.to_refusal(RefusalKind::Unavailable)
 }
 
 fn unusable(error: UnusableId) -> ToolError {

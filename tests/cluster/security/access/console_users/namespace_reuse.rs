@@ -1,5 +1,6 @@
 //! A team that gets the id of a deleted namespace.
 
+use rollcall_tests::access::Key;
 use rollcall_tests::{Rollcall, eventually, http};
 use serde_json::Value;
 
@@ -126,4 +127,34 @@ fn entries_that_are_deleted_after_their_namespace_leave_no_history() {
     assert_eq!(visible_versions(&node).len(), 1);
     change(&node, &format!("POST {NAMESPACE}"), "");
     assert!(visible_versions(&node).is_empty());
+}
+
+#[test]
+fn an_operator_who_deletes_a_namespace_takes_no_history_and_no_draft_from_an_administrator() {
+    let (node, _) = node_with_history();
+    let operator = Key::add(&node, "operator", &["--may=operate"]);
+    let delete = |id: &str| {
+        let path = format!("/nacos/v1/console/namespaces?namespaceId={id}");
+        http::request_with(node.nacos(), "DELETE", &path, &operator.bearer()).status
+    };
+    change(&node, "POST /nacos/v1/auth/permissions?role=shop&resource=live:*:*&action=rw", "");
+    change(&node, "POST /api/config/set?namespace=live&dataId=db", "one");
+    for namespace in ["live", "other"] {
+        change(
+            &node,
+            &format!("POST /api/config/draft/propose?namespace={namespace}&dataId=db"),
+            "two",
+        );
+    }
+    let count = |user, path: &str, list: &str| {
+        call(&node, user, &format!("GET {path}"), "").json()[list].as_array().expect("a list").len()
+    };
+
+    assert_eq!(["team", "live", "other"].map(delete), [200, 200, 403]);
+
+    assert_eq!(count("ann", &format!("/api/config/history?{ENTRY}"), "versions"), 0);
+    assert_eq!(count("ann", "/api/config/history?namespace=live&dataId=db", "versions"), 1);
+    assert_eq!(count("nacos", &format!("/api/config/history?{ENTRY}"), "versions"), 2);
+    assert_eq!(count("nacos", "/api/configs/drafts", "drafts"), 2);
+    change(&node, &format!("POST /api/config/rollback?{ENTRY}"), "");
 }
