@@ -18,6 +18,7 @@ mod gateway;
 mod handover;
 mod host;
 mod messages;
+mod missed_revocations;
 mod peers;
 mod probe_rounds;
 mod query_queue;
@@ -41,6 +42,7 @@ pub use messages::{
     ChannelInput, ClusterTopology, CoreReport, NodeLabels, ProbeEvent, SiblingMessage, Ticket,
     ToCore,
 };
+use missed_revocations::MissedRevocations;
 use peers::PeerDriver;
 use probe_rounds::ProbeRounds;
 use query_queue::QueryQueue;
@@ -92,6 +94,7 @@ pub struct WorkerMachine<R> {
     probe_rounds: ProbeRounds,
     departures: Departures,
     queries: QueryQueue,
+    missed_revocations: MissedRevocations,
     /// The lease events of one read of the channels. Kept for its capacity.
     lease_events: Vec<LeaseEvent>,
     congestion: Congestion,
@@ -118,6 +121,7 @@ impl<R> WorkerMachine<R> {
             probe_rounds: ProbeRounds::default(),
             departures: Departures::default(),
             queries: QueryQueue::default(),
+            missed_revocations: MissedRevocations::default(),
             lease_events: Vec::new(),
             congestion: Congestion::new(options.cores),
             may_admit_more: false,
@@ -192,7 +196,12 @@ impl<R> WorkerMachine<R> {
         match command {
             ToCore::Query(ticket, query) => self.queries.push(ticket, query),
             ToCore::Apply(ticket, command) => {
+                let before = host.table().guard().clone();
                 let affected = settings::apply(host, command);
+                if self.is_cluster_node && !std::ptr::eq(before.keys(), host.table().guard().keys())
+                {
+                    self.missed_revocations.record(before, host.engine().now());
+                }
                 host.report(CoreReport::Done(ticket, affected));
             }
             ToCore::Replace(state) => settings::replace(host, state),
@@ -220,6 +229,7 @@ impl<R> WorkerMachine<R> {
             ToCore::Probe => {
                 host.engine_mut().shrink_queues();
                 settings::end_expired_credentials(host);
+                self.missed_revocations.on_probe(host);
                 self.admission.on_probe(host);
             }
             ToCore::Stop => {

@@ -58,6 +58,8 @@ pub enum Event {
     Expel(ClientSelector),
     /// Remove the publishers that have no session and that this change no longer allows.
     Revoke(KeyChange),
+    /// The same again, for what keys had published before this time, in Unix milliseconds.
+    RevokeMissed(KeyChange, u64),
     /// An operator pauses or resumes grace periods. While they are paused, publishers stay listed
     /// even if their session is down or their client has not come back.
     PauseGraces(bool),

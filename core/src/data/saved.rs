@@ -28,5 +28,12 @@ impl Data {
 
 /// Whether a frozen shard must ignore an event. Its session sends it no requests.
 pub(super) fn changes_lists(event: &Event) -> bool {
-    matches!(event, Event::Expel(_) | Event::Revoke(_) | Event::Renew(_) | Event::IssueVersion(_))
+    matches!(
+        event,
+        Event::Expel(_)
+            | Event::Revoke(_)
+            | Event::RevokeMissed(..)
+            | Event::Renew(_)
+            | Event::IssueVersion(_)
+    )
 }

@@ -51,7 +51,10 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 self.release_written(out);
             }
             Event::Expel(clients) => self.restart().expel(now, &clients),
-            Event::Revoke(change) => retention::revocation::revoke(self, now, &change),
+            Event::Revoke(change) => retention::revocation::revoke(self, now, &change, &|_| true),
+            Event::RevokeMissed(change, at_ms) => {
+                retention::revocation::revoke_missed(self, now, &change, at_ms)
+            }
             Event::PauseGraces(is_paused) => self.state.retention.set_paused(is_paused),
             Event::Renew(data_info_id) => {
                 let datum = self.state.datums.get(&data_info_id);

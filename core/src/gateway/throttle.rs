@@ -82,7 +82,7 @@ impl Attempt {
     fn of_bytes(target: GuessTarget, name: &str, secret: &[u8], right: Option<SecretKind>) -> Self {
         let result = right.ok_or_else(|| {
             // Two guesses must count alike whether the name has a password, a generated secret or no key.
-            let significant = secret[..secret.len().min(limits::PASSWORD_BYTES_MAX)].trim_ascii();
+            let significant = &secret[..secret.len().min(limits::PASSWORD_BYTES_MAX)];
             let hash = Sha256::new().chain_update(name).chain_update([0xff]);
             let digest = hash.chain_update(significant).finalize();
             std::array::from_fn(|at| digest[at])

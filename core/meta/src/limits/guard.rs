@@ -81,3 +81,10 @@ pub const RECONNECTS_PER_SWEEP_MAX: usize = 200;
 pub const STALE_TOKEN_RETRY: Duration = Duration::from_secs(300);
 /// Maximum size of the token or signature that is kept for a connection.
 pub const KEPT_CREDENTIAL_BYTES_MAX: usize = 4 << 10;
+/// How long a core repeats a change of the keys for lost sessions. It outlasts the removal of a silent node and the
+/// takeover of its slots.
+pub const REVOCATION_REPEATED_FOR: Duration = Duration::from_secs(30);
+/// How often it does that. While a grace period runs, each repeat visits all publishers.
+pub const REVOCATION_REPEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of changes that it repeats separately. Beyond it, the oldest two are merged.
+pub const REVOCATIONS_REPEATED_MAX: usize = 4;

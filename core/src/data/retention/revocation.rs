@@ -4,17 +4,33 @@
 use rollcall_cluster::exchange::Removal;
 use rollcall_cluster::history::Cause;
 use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::publisher::Publisher;
 
 use crate::data::ShardWriter;
 use crate::data::topology::Topology;
 use crate::gateway::KeyChange;
 
-/// Removes the claims that `change` ends and that were restored from a journal, or whose session is
+/// Repeats a change for the sessions that were lost since. Only the claims of keys are certain to have
+/// ended, and a later one has a later credential.
+pub(in crate::data) fn revoke_missed<T: Topology>(
+    writer: &mut ShardWriter<'_, T>,
+    now: Now,
+    change: &KeyChange,
+    at_ms: u64,
+) {
+    revoke(writer, now, change, &|claim| {
+        claim.registered.wall_ms() <= at_ms
+            && claim.register_id.owner().is_some_and(|it| !it.is_certificate())
+    });
+}
+
+/// Removes the selected claims that `change` ends and that were restored from a journal, or whose session is
 /// down.
 pub(in crate::data) fn revoke<T: Topology>(
     writer: &mut ShardWriter<'_, T>,
     now: Now,
     change: &KeyChange,
+    is_selected: &dyn Fn(&Publisher) -> bool,
 ) {
     let (graces, mut ended) = (&writer.state.retention.lost_sessions, Vec::new());
     if writer.state.retention.awaited_count == 0 && !graces.has_grace_periods() {
@@ -26,6 +42,7 @@ pub(in crate::data) fn revoke<T: Topology>(
             let has_no_session = claim.awaits_client()
                 || slot.is_some_and(|slot| graces.contains(slot, claim.holder));
             if has_no_session
+                && is_selected(claim)
                 && writer.topology.may_remove(service)
                 && change.ends_publisher(&claim.register_id, service)
             {

@@ -18,20 +18,16 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use super::settings::{self, UpdateError};
 use crate::node::AdminNode;
 
-/// Prepares the removal of a namespace. The default one cannot be removed, nor one that only its entries keep listed.
+/// Prepares the removal of a namespace. The default one cannot be removed.
 pub(crate) async fn before_removal(
     node: &dyn AdminNode,
     namespace: &str,
     caller: &Caller,
 ) -> Result<(), Refusal> {
-    settings::catch_up(node).await.map_err(unavailable)?;
-    let is_listed = |state: &MetaState| {
-        let has_entries = state.configs().namespaces().any(|(id, _)| id == namespace);
-        has_entries && !namespaces::is_created(state, namespace)
-    };
-    if namespace == DEFAULT_NAMESPACE || is_listed(&node.meta()) {
+    if namespace == DEFAULT_NAMESPACE {
         return Ok(());
     }
+    settings::catch_up(node).await.map_err(unavailable)?;
     let commands = unlisted_leftovers(node.meta().configs(), namespace);
     let name = caller.principal.as_ref().map_or("", |it| &it.name);
     let role = EffectiveKey::find(&node.meta(), name).map(|key| key.power());

@@ -24,12 +24,12 @@ impl Gateway {
         self.guard.borrow().keys().has_passwords()
     }
 
-    /// The parameter `password`. Whitespace around it counts only for a chosen password.
+    /// The parameter `password`. Whitespace around it is ignored only for a right generated secret.
     pub(crate) fn form_password<'a>(&self, form: &'a Form) -> Option<&'a str> {
         let (raw, trimmed) = (form.raw("password")?, form.value("password"));
         let (guard, name) = (self.guard.borrow(), form.value("username").unwrap_or_default());
-        let claim = || claim_of(guard.keys(), name, raw.trim_ascii());
-        if trimmed != Some(raw) && claim().is_some() { Some(raw) } else { trimmed }
+        let is_secret = |it| guard.keys().match_secret(name, it, Clock::now().wall_ms).is_some();
+        trimmed.filter(|&it| it == raw || is_secret(it)).or(Some(raw).filter(|it| !it.is_empty()))
     }
 
     fn http_credentials(&self, head: &RequestHead, form: &Form) -> PresentedCredentials {

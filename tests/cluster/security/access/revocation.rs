@@ -215,3 +215,36 @@ fn a_node_that_learns_of_a_recreated_key_from_a_snapshot_ends_the_old_one() {
 
     subscriber.until_closed(CLOSE_TIMEOUT);
 }
+
+#[test]
+fn the_providers_of_a_node_that_has_missed_a_rotation_get_no_grace_period() {
+    let cluster = Cluster::new();
+    let nodes = cluster.start_all_with_nacos();
+    let (first, silent) = (&nodes[0], &nodes[2]);
+    let [leaked, other] = ["leaked", "other"].map(|name| Key::add(first, name, ALL));
+    let services = Vec::from_iter((0..12).map(|it| format!("shop{it}")));
+    eventually("the node has the keys", || other.log_in(silent).is_some());
+    let _clients = [&leaked, &other].map(|key| {
+        let mut client = silent.client();
+        for service in &services {
+            publish(&mut client, key, service, &format!("{}:1", key.name));
+            let lease = format!("/v1/services/{service}/{}:2?ttl=3600", key.name);
+            assert_eq!(send(silent, key, "PUT", &lease).status, 200);
+        }
+        client
+    });
+
+    freeze(silent.pid());
+    eventually("a leader commits the rotation", || {
+        run_access(first, &["rotate-key", "leaked", "--overlap", "0"]).status.success()
+    });
+
+    for service in &services {
+        eventually("only the other key's providers wait for their node", || {
+            let reply = send(first, &other, "GET", &format!("/v1/services/{service}"));
+            reply.body.contains("other:1")
+                && reply.body.contains("other:2")
+                && !reply.body.contains("leaked")
+        });
+    }
+}

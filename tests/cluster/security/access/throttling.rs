@@ -156,6 +156,18 @@ fn a_block_does_not_show_whether_a_user_exists() {
 }
 
 #[test]
+fn a_guess_with_other_whitespace_is_another_guess_for_every_name() {
+    let node = Rollcall::with(Options::cores(1).with_nacos());
+    add(&node, &user("user", PASSWORD));
+
+    for name in ["user", "nobody"] {
+        let mut guesses = (0..GUESSES).map(|it| user(name, &format!("wrong{}", "%20".repeat(it))));
+
+        assert!(guesses.any(|it| login_status(&node, &it) == 429), "{name}");
+    }
+}
+
+#[test]
 fn a_blocked_login_before_its_key_is_told_to_wait_and_gets_no_useless_token() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
     Key::add(&node, "anonymous", EVERYTHING);

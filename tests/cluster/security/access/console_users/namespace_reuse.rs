@@ -137,24 +137,15 @@ fn an_operator_who_deletes_a_namespace_takes_no_history_and_no_draft_from_an_adm
         let path = format!("/nacos/v1/console/namespaces?namespaceId={id}");
         http::request_with(node.nacos(), "DELETE", &path, &operator.bearer()).status
     };
-    change(&node, "POST /nacos/v1/auth/permissions?role=shop&resource=live:*:*&action=rw", "");
-    change(&node, "POST /api/config/set?namespace=live&dataId=db", "one");
-    for namespace in ["live", "other"] {
-        change(
-            &node,
-            &format!("POST /api/config/draft/propose?namespace={namespace}&dataId=db"),
-            "two",
-        );
-    }
+    change(&node, "POST /api/config/draft/propose?namespace=other&dataId=db", "two");
     let count = |user, path: &str, list: &str| {
         call(&node, user, &format!("GET {path}"), "").json()[list].as_array().expect("a list").len()
     };
 
-    assert_eq!(["team", "live", "other"].map(delete), [200, 200, 403]);
+    assert_eq!(["team", "other"].map(delete), [200, 403]);
 
     assert_eq!(count("ann", &format!("/api/config/history?{ENTRY}"), "versions"), 0);
-    assert_eq!(count("ann", "/api/config/history?namespace=live&dataId=db", "versions"), 1);
     assert_eq!(count("nacos", &format!("/api/config/history?{ENTRY}"), "versions"), 2);
-    assert_eq!(count("nacos", "/api/configs/drafts", "drafts"), 2);
+    assert_eq!(count("nacos", "/api/configs/drafts", "drafts"), 1);
     change(&node, &format!("POST /api/config/rollback?{ENTRY}"), "");
 }
