@@ -67,7 +67,7 @@ fn authorize(c: &mut Criterion) {
     c.bench_function("a signed registration, 1,000 keys", |b| {
         b.iter(|| {
             let credentials = Credentials::of(black_box(&frame)).expect("it shows some");
-            let identity = keys.authenticate(&credentials, NOW_MS);
+            let identity = keys.authenticate(&credentials, NOW_MS).map(|(name, _)| name);
             keys.allows(identity.or(Some("orders")), Permission::Publish, &service)
         });
     });

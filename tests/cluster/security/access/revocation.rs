@@ -5,6 +5,7 @@ use std::net::{TcpStream, UdpSocket};
 
 use rollcall_core::limits;
 use rollcall_tests::access::{Key, run_access, run_access_ok};
+use rollcall_tests::cluster::leader;
 use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{
     CLOSE_TIMEOUT, Cli, Cluster, Options, Registration, Rollcall, WAIT_TIMEOUT, eventually, http,
@@ -220,7 +221,10 @@ fn a_node_that_learns_of_a_recreated_key_from_a_snapshot_ends_the_old_one() {
 fn the_providers_of_a_node_that_has_missed_a_rotation_get_no_grace_period() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();
-    let (first, silent) = (&nodes[0], &nodes[2]);
+    let slow = Rollcall::with(cluster.non_meta_options("slow").set("node.roles", "session"));
+    // An election would delay the rotation until the cluster has removed the silent node.
+    let leader = leader(&nodes);
+    let (first, silent) = (&nodes[leader], &nodes[(leader + 1) % nodes.len()]);
     let [leaked, other] = ["leaked", "other"].map(|name| Key::add(first, name, ALL));
     let services = Vec::from_iter((0..12).map(|it| format!("shop{it}")));
     eventually("the node has the keys", || other.log_in(silent).is_some());
@@ -234,9 +238,12 @@ fn the_providers_of_a_node_that_has_missed_a_rotation_get_no_grace_period() {
         client
     });
 
-    freeze(silent.pid());
-    eventually("a leader commits the rotation", || {
-        run_access(first, &["rotate-key", "leaked", "--overlap", "0"]).status.success()
+    // The preview waits for another node, so the rotation comes before the cluster has removed the silent one.
+    freeze(slow.pid());
+    std::thread::scope(|scope| {
+        scope.spawn(|| run_access_ok(first, &["rotate-key", "leaked", "--overlap", "0"]));
+        std::thread::sleep(limits::CUT_OFFS_TIMEOUT / 2);
+        freeze(silent.pid());
     });
 
     for service in &services {
