@@ -28,7 +28,7 @@ impl AccessKeys {
         self.find(name).is_some_and(|key| self.key_accepts(key, proof))
     }
 
-    /// Like [`Self::accepts`], for one of these keys.
+    /// Whether one of these keys accepts a proof.
     #[inline]
     pub fn key_accepts(&self, key: &AccessKey, proof: Proof) -> bool {
         match proof {

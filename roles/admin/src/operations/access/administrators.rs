@@ -64,11 +64,12 @@ impl Demotion {
 
 fn lockout(before: &Administrators, after: &Administrators) -> Option<AccessError> {
     // Whoever replaces a password with a generated secret receives that secret.
-    let is_person =
-        |(name, has_password): (&Box<str>, &bool)| *has_password || before.get(name) == Some(&true);
+    let has_person = |keys: &Administrators| {
+        keys.iter().any(|(name, has_password)| *has_password || before.get(name) == Some(&true))
+    };
     if after.is_empty() {
         Some(AccessError::LastAdministrator)
-    } else if before.iter().any(is_person) && !after.iter().any(is_person) {
+    } else if has_person(before) && !has_person(after) {
         Some(AccessError::LastAdministratorWithPassword)
     } else {
         None
