@@ -283,7 +283,7 @@ fn the_answers_to_wrong_passwords_do_not_show_whether_a_user_exists() {
             }
         };
         assert!((0..50).any(|number| guess(name, number) == 429), "{name}");
-        // The block is for the name, whoever has it.
+        // The block applies to the name, whether or not the user exists.
         ["nacos", "nobody"].map(|other| guess(other, 0))
     };
 

@@ -63,7 +63,7 @@ impl Demotion {
 }
 
 fn lockout(before: &Administrators, after: &Administrators) -> Option<AccessError> {
-    // Whoever replaces a password with a generated secret receives that secret.
+    // The caller that replaces a password with a generated secret receives that secret.
     let has_person = |keys: &Administrators| {
         keys.iter().any(|(name, has_password)| *has_password || before.get(name) == Some(&true))
     };
