@@ -8,8 +8,6 @@ mod execution_profile;
 mod layers;
 #[path = "tidy/log_targets.rs"]
 mod log_targets;
-#[path = "tidy/reexports.rs"]
-mod reexports;
 #[path = "tidy/workflows.rs"]
 mod workflows;
 
@@ -90,12 +88,13 @@ const COMMANDS: &[&str] =
     &["roles/src/cli", "roles/src/main.rs", "roles/import/", "roles/base/src/output.rs"];
 /// A text, the folders in whose files it must not stand, and what to do instead.
 type Ban = (&'static str, &'static [&'static str], &'static str);
-const BANNED: [Ban; 16] = [
+const BANNED: [Ban; 17] = [
     ("todo!(", EVERYWHERE, "finish it"),
     ("unimplemented!(", EVERYWHERE, "finish it"),
     ("dbg!(", EVERYWHERE, "assert or log it"),
     ("FIXME", EVERYWHERE, "fix it"),
     ("TODO", EVERYWHERE, "do it"),
+    ("#[doc(hidden)]", OURS, "change the users of a moved item, and keep no old path"),
     ("io_uring::", WITHOUT_RINGS, "use rollcall-io"),
     ("unbounded(", OURS, "a bound from limits.rs"),
     ("unbounded_channel", OURS, "a bound from limits.rs"),

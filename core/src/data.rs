@@ -47,7 +47,7 @@ use std::time::Duration;
 
 use rollcall_cluster::exchange::ToSession;
 use rollcall_cluster::peer_message::PeerMessage;
-pub use rollcall_cluster::slots::OwnerReport;
+use rollcall_cluster::slots::OwnerReport;
 use rollcall_cluster::slots::SlotTable;
 use rollcall_meta_core::membership::AbsentNode;
 use rollcall_protocol::machine::{Instant, Machine, Now, earliest};

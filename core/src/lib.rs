@@ -14,7 +14,7 @@
 //! - the types that `rollcall-client` re-exports.
 //!
 //! Everything else is internal. It is public only for the other Rollcall crates, and its items may
-//! change in any release. A module that has moved stays reachable at its old path.
+//! change in any release.
 #![forbid(unsafe_code)]
 
 // The decisions of `rollcall import-nacos`.
@@ -40,8 +40,19 @@ pub mod data;
 // What the roles report to operators.
 pub mod query;
 
+// What the front ends decide.
+pub mod dns;
+
+pub mod config_store;
+
+pub mod persistent;
+
+pub mod leases;
+
+pub mod sdk_answers;
+
 // Identity, permissions and limits, for all client protocols.
-pub mod gateway;
+pub mod access;
 
 // When a silent provider leaves its list.
 mod expiry;
@@ -51,31 +62,3 @@ pub mod limits;
 // The stable codecs.
 pub use rollcall_protocol::encoding::hessian;
 pub use rollcall_protocol::{bolt, sofa as message};
-
-// The old paths of the crates below this one, and of internal modules.
-#[doc(hidden)]
-pub use {
-    auth as access,
-    cluster::{
-        digest, exchange, fence, link, peer_message as parcel, replication as copy,
-        resync as declare, slots,
-    },
-    meta::centers,
-    model::{clients, names, publisher, version},
-    protocol::{dns, json as plain},
-    support::{budget, sets, tables},
-    virtual_connections as gateway_table,
-};
-#[doc(hidden)]
-pub use {
-    rollcall_client_core as client,
-    rollcall_cluster::{self as cluster, admission, history, pressure, stats},
-    rollcall_meta_core::{self as meta, auth},
-    rollcall_protocol::{self as protocol, encoding, machine, model, support},
-};
-
-#[doc(hidden)]
-pub mod nacos {
-    pub use rollcall_protocol::grpc;
-    pub use rollcall_protocol::nacos::*;
-}

@@ -13,9 +13,3 @@ pub fn is_decrypted(content: &str, md5: &str) -> bool {
     u128::from_str_radix(md5, 16)
         .is_ok_and(|it| it != u128::from_be_bytes(Md5::digest(content).into()))
 }
-
-// The old path of an internal item.
-#[doc(hidden)]
-pub mod permissions {
-    pub use rollcall_meta_core::auth::UserPatterns;
-}

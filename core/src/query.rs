@@ -25,8 +25,8 @@ use rollcall_protocol::model::publisher::Publisher;
 use rollcall_protocol::model::version::DatumVersion;
 use serde::{Deserialize, Serialize};
 
-use crate::gateway::config_store::{ListenSelection, ListenSlice, ListenerId};
-use crate::gateway::cut_offs::{ClientAccess, KeyPlan};
+use crate::access::cut_offs::{ClientAccess, KeyPlan};
+use crate::config_store::{ListenSelection, ListenSlice, ListenerId};
 
 pub(crate) use page_builder::{PageBuilder, RowSize};
 use topic::TopicKey;

@@ -60,9 +60,6 @@ pub use identity::SessionIdentity;
 pub use options::{EmptyStart, Pacing, SessionOptions};
 pub use refusal::{RefusalReason, RefusedRegistration};
 pub use write_epoch::WriteEpoch;
-// The old paths of internal modules.
-#[doc(hidden)]
-pub use self::{core_message as lane, queries as questions, response as answer};
 
 /// The session state machine of one core.
 #[derive(Debug)]

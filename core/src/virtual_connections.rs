@@ -5,11 +5,11 @@
 //! overlap. One that its client has cancelled runs to its end, and the driver drops the response.
 //!
 //! ```text
-//! front end ──call──► GatewayTable ──feed──► Engine ──ClientEffect──► GatewayTable ──GatewayEffect──► front end
+//! front end ──call──► VirtualConnections ──feed──► Engine ──ClientEffect──► VirtualConnections ──TableEffect──► front end
 //! ```
 //!
 //! The events of one connection reach the session in order, and a request without credit waits for
-//! it. After every input, the driver takes the effects from [`GatewayTable::next_effect`].
+//! it. After every input, the driver takes the effects from [`VirtualConnections::next_effect`].
 
 mod batches;
 mod connection;
@@ -44,16 +44,17 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use rollcall_protocol::support::budget::{MemoryBudget, RemovalAllowance};
 use rollcall_protocol::support::tables::{Seed, SeededMap};
 
+use crate::access::Guard;
+use crate::access::list_times::ListClock;
 use crate::engine::ClientEffect;
-use crate::gateway::list_times::ListClock;
-use crate::gateway::{Guard, answers};
 use crate::limits;
+use crate::sdk_answers;
 use crate::session::Session;
 use crate::session::core_message::Barrier;
 
 pub use connection::ClientKind;
 use connection::{Connections, QueuedEvent};
-pub use effect::{CallResult, ConnectionChange, GatewayEffect, LeaseRoute, ListUpdate, Reply};
+pub use effect::{CallResult, ConnectionChange, LeaseRoute, ListUpdate, Reply, TableEffect};
 use leases::LeaseState;
 use lists::ListCalls;
 use liveness::NodeCondition;
@@ -62,7 +63,7 @@ use requests::Pending;
 use writes::WriteCalls;
 
 /// What the table needs from its driver while it handles an input.
-pub trait GatewayHost {
+pub trait TableHost {
     /// Says where the response to a call goes.
     type Call;
     /// Counts a connection against the node's limits until it is dropped.
@@ -74,7 +75,7 @@ pub trait GatewayHost {
     fn admit(&self, address: Option<IpAddr>, holds_file: bool) -> Result<Self::Permit, String>;
     /// Whether a connection can take another response that has a list.
     fn has_room_for_response(&self, connection: ConnectId) -> bool;
-    /// Whether it can take another push. If not, [`GatewayTable::on_writable`] must follow.
+    /// Whether it can take another push. If not, [`VirtualConnections::on_writable`] must follow.
     fn has_room_for_push(&self, connection: ConnectId) -> bool;
 }
 
@@ -96,7 +97,7 @@ pub struct TableOptions {
 }
 
 /// The gateway connections of one core, with their calls and leases.
-pub struct GatewayTable<H: GatewayHost> {
+pub struct VirtualConnections<H: TableHost> {
     /// The driver's side of the connections.
     pub host: H,
     now: Now,
@@ -116,10 +117,10 @@ pub struct GatewayTable<H: GatewayHost> {
     leases: LeaseState<H::Call>,
     condition: NodeCondition,
     swept_at: Instant,
-    effects: VecDeque<GatewayEffect<H::Call>>,
+    effects: VecDeque<TableEffect<H::Call>>,
 }
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// Creates a table without connections.
     pub fn new(now: Now, host: H, options: TableOptions) -> Self {
         Self {
@@ -150,7 +151,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 
     /// Takes the next thing that the driver must do.
-    pub fn next_effect(&mut self) -> Option<GatewayEffect<H::Call>> {
+    pub fn next_effect(&mut self) -> Option<TableEffect<H::Call>> {
         self.effects.pop_front()
     }
 
@@ -207,11 +208,11 @@ impl<H: GatewayHost> GatewayTable<H> {
             return id;
         };
         connection.sdk = sdk;
-        if answers::closes_after_failed_redo(sdk) {
+        if sdk_answers::closes_after_failed_redo(sdk) {
             connection.reregistration.gives_up_until =
                 self.now.monotonic + limits::NACOS_REDO_PERIOD;
         }
-        if !answers::extends_grace(sdk) {
+        if !sdk_answers::extends_grace(sdk) {
             return id;
         }
         let (peer, name) = (connection.peer, connection.name.clone());
@@ -236,7 +237,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         };
         connection.is_closing = true;
         match connection.kind {
-            ClientKind::Grpc => self.emit(GatewayEffect::Close(id, ended_by)),
+            ClientKind::Grpc => self.emit(TableEffect::Close(id, ended_by)),
             _ => self.on_closed(id, ended_by),
         }
     }
@@ -353,19 +354,19 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.last_number
     }
 
-    fn emit(&mut self, effect: GatewayEffect<H::Call>) {
+    fn emit(&mut self, effect: TableEffect<H::Call>) {
         // Bounded by one input: the driver takes all effects after each.
         self.effects.push_back(effect);
     }
 
     fn respond(&mut self, call: H::Call, result: CallResult) {
-        self.emit(GatewayEffect::Respond(call, result));
+        self.emit(TableEffect::Respond(call, result));
     }
 }
 
-impl<H: GatewayHost> std::fmt::Debug for GatewayTable<H> {
+impl<H: TableHost> std::fmt::Debug for VirtualConnections<H> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("GatewayTable")
+        f.debug_struct("VirtualConnections")
             .field("connections", &self.connection_count())
             .field("pending", &self.pending.len())
             .finish_non_exhaustive()

@@ -29,7 +29,7 @@ use std::time::Duration;
 use rollcall_protocol::machine::{Instant, Now, earliest};
 
 use crate::engine::{ClientEffect, Output};
-use crate::gateway::leases::LeaseEvent;
+use crate::leases::LeaseEvent;
 use crate::session::core_message::CoreMessage;
 use crate::{data, limits, session};
 use admission::AdmissionDriver;
@@ -46,7 +46,6 @@ use missed_revocations::MissedRevocations;
 use peers::PeerDriver;
 use probe_rounds::ProbeRounds;
 use query_queue::QueryQueue;
-pub use rollcall_cluster::arrival::PeerArrival;
 
 /// How long sealing the journal may take at shutdown.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(2);

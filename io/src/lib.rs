@@ -40,12 +40,3 @@ pub mod sockets;
 mod sys;
 pub mod tls;
 mod wake_handle;
-
-// The old paths of internal modules.
-#[doc(hidden)]
-pub use self::{
-    executor::mesh, executor::raft_runtime, executor::signal, host::allocator, host::cpu_quotas,
-    host::cpu_wait, host::interfaces, host::process_group, host::program_pages,
-    log_limit as seldom, sockets::datagrams, sockets::tcp_client, sockets::udp_server,
-    tcp_client as reach, udp_server as desk,
-};

@@ -61,7 +61,6 @@ pub use identify::identify_peers;
 pub use local::LinkEndpoint;
 pub use peer_messages::PeerMessenger;
 pub use probe::refuses_connections;
-pub use rollcall_cluster::arrival::PeerArrival;
 pub use table::{Direction, LinkCounts, LinkInfo, LinkTable};
 
 /// A future reply, or `None` if the request cannot be served.

@@ -34,20 +34,17 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_cluster::admission::HandshakeQueue;
+use rollcall_cluster::admission::connections::Admission;
 use rollcall_cluster::stats::Stats;
 use rollcall_protocol::machine::{Instant, Now, earliest};
+use rollcall_protocol::model::closing::SocketEndedBy;
 use rollcall_protocol::model::names::{ConnectId, CoreId};
 use rollcall_protocol::model::traffic::ClientTraffic;
 
 pub(crate) use handshakes::{exchange_keys, new_handshake_queue};
 pub(crate) use outgoing::InFlightSend;
 pub use outgoing::Outgoing;
-pub use rollcall_cluster::admission::HandshakeQueue;
-pub use rollcall_cluster::admission::connections::{
-    Admission, AdmissionError, AppPermit, ConnectionLimits, ConnectionPermit, ConnectionlessPermit,
-    LimitKey,
-};
-pub use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 pub use service::{Flow, FrameLen, FrameService, Framing};
 pub use settings::NetOptions;
 

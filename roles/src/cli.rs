@@ -29,5 +29,3 @@ pub mod status;
 mod support;
 pub(crate) mod table;
 pub mod top;
-
-pub use rollcall_base::output;

@@ -68,7 +68,7 @@ fn the_profiles_serve_the_clients_that_they_describe() {
     for address in ["[::]:9600", "[::]:9603", "[::]:8848", "[::]:9848"] {
         assert!(settings.contains(address), "{settings}");
     }
-    assert!(large.access.is_open(rollcall::config::Port::Nacos));
+    assert!(large.access.is_open(rollcall_base::config::Port::Nacos));
     assert_eq!(full.session.connections_max, 2_000_000);
 }
 

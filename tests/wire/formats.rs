@@ -17,11 +17,9 @@ use rollcall_cluster::load::LoadSigns;
 use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_cluster::replication::ToReplica;
 use rollcall_cluster::slots::{self, NodeState, SlotCount};
-use rollcall_core::gateway::Protocol;
-use rollcall_core::gateway::homes::LeaseSubject;
-use rollcall_core::gateway::leases::{
-    LeaseAction, LeaseContent, LeaseMessage, LeaseReply, OfferOutcome,
-};
+use rollcall_core::access::Protocol;
+use rollcall_core::leases::homes::LeaseSubject;
+use rollcall_core::leases::{LeaseAction, LeaseContent, LeaseMessage, LeaseReply, OfferOutcome};
 use rollcall_core::older_peers::leases::{OldContent, OldMessage, OldOutcome, protocol_12};
 use rollcall_core::query::names::{NamePage, NameQuery, ServiceContent};
 use rollcall_core::query::totals::{RegistryTotals, TotalsQuery};

@@ -1,7 +1,7 @@
 //! Golden values of the hashes that are sent or stored. A separate program computed them from the
 //! definitions in `docs/architecture/formats.md`. Private hashes have such tests beside their code.
 
-use rollcall_core::gateway::homes::{HomeCandidate, Homes, LeaseSubject};
+use rollcall_core::leases::homes::{HomeCandidate, Homes, LeaseSubject};
 use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeCore, NodeId, RegisterId};
 use rollcall_protocol::{dns, json};
 

@@ -23,6 +23,5 @@ pub use notice::LinkNotice;
 pub use older_cluster::OlderCluster;
 pub use piece_size::PieceSize;
 pub use refusal::{LinkRefusal, LinkRefusalReason, SecretMismatch, TlsMismatch};
-pub use rollcall_protocol::support::backoff::Backoff;
 pub use secret::{InvalidSecretLength, Secret};
 pub use silence::{PeerSilence, SilenceTimer};

@@ -56,7 +56,6 @@ pub use password::{PasswordCache, PasswordClaim, PasswordHash, PasswordMatch};
 pub use password_queue::{PasswordJob, PasswordQueue};
 pub use proof::Proof;
 pub use provisional::{password_id, password_salt};
-pub use rollcall_protocol::sofa::Signer;
 pub use rotation::{KeySecret, TooManySecrets};
 pub use secret_change::SecretChange;
 

@@ -44,9 +44,6 @@ use serde::{Deserialize, Serialize};
 
 pub use difference::SettingsDifference;
 pub use state::MetaState;
-// The old paths of internal modules.
-#[doc(hidden)]
-pub use {bootstrap as founding, config_store as config};
 
 use config_store::{
     BatchContext, CONFIG_PROTOCOL, ConfigBatch, ConfigCommand, ConfigKey, ConfigRefusal,

@@ -24,7 +24,6 @@ pub use effective::{EffectiveInstance, effective_instances, listed_instances};
 pub use ending::{EndReason, Ending};
 pub use ends::OverrideEnds;
 pub use record::{Author, Entry, Override, Registration, Scope};
-pub use rollcall_protocol::instance_text::Edits;
 pub use service::ServiceOverrides;
 
 use rollcall_protocol::instance_text::InstanceAddress;

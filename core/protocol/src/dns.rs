@@ -30,6 +30,3 @@ pub use hickory_proto::rr::Name;
 
 pub use search::{NameMatch, NameSearch};
 pub use zones::NetworkZones;
-// The old paths of internal modules.
-#[doc(hidden)]
-pub use self::{rate_limit as rates, search as sought};

@@ -53,10 +53,6 @@ pub use persistent::PersistentInstance;
 pub use service_info::InstanceFilter;
 pub use settings::ServiceSettings;
 
-// The old path of an internal module.
-#[doc(hidden)]
-pub use config_store as config;
-
 /// The default Nacos namespace. It corresponds to the default instance id of SOFARegistry.
 pub const PUBLIC_NAMESPACE: &str = "public";
 

@@ -25,7 +25,6 @@ pub mod received_data;
 pub mod register_response;
 pub mod result;
 pub mod server_exception;
-#[doc(hidden)]
 pub mod signer;
 pub mod subscriber_register;
 pub mod sync_config_request;

@@ -11,7 +11,7 @@ use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::disk::{DiskFailure, DiskQueue};
 use rollcall_protocol::model::names::{DataInfoId, NodeCore, NodeId};
 
-use crate::gateway::KeyChange;
+use crate::access::KeyChange;
 
 /// An input of a data shard.
 #[derive(Debug)]

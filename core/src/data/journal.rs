@@ -32,6 +32,7 @@ mod version_limit;
 use std::time::Duration;
 
 use rollcall_protocol::machine::{Instant, Now, earliest};
+use rollcall_protocol::model::disk::{DiskFailure, DiskOperation, DiskQueue, JournalFile};
 use rollcall_protocol::model::memory;
 use rollcall_protocol::model::names::{DataInfoId, RegisterId};
 use rollcall_protocol::model::publisher::Publisher;
@@ -49,7 +50,6 @@ use gate::{InFlightWrite, PushGate};
 use health::JournalHealth;
 pub use options::{Durability, ExistingLog, JournalOptions};
 use record::JournalEntry;
-pub use rollcall_protocol::model::disk::{DiskFailure, DiskOperation, DiskQueue, JournalFile};
 use seal::Seal;
 use segment::SegmentHeader;
 use segment_set::SegmentSet;

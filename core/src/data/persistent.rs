@@ -21,7 +21,7 @@ use super::claims::ListChange;
 use super::datum::Datum;
 use super::topology::{Standalone, Topology};
 use super::writer::ShardWriter;
-use crate::gateway::stored::{Author, InstanceChange, InstanceKey, RegisteredInstance};
+use crate::persistent::{Author, InstanceChange, InstanceKey, RegisteredInstance};
 
 /// The registered instances, whichever node owns their services.
 #[derive(Debug, Default)]

@@ -8,10 +8,10 @@ use std::net::SocketAddr;
 use rollcall_cluster::peer_message::PeerMessage;
 use rollcall_cluster::slots::OwnerReport;
 use rollcall_meta_core::overrides::Ending;
-use rollcall_protocol::model::disk::DiskOperation;
+use rollcall_protocol::model::disk::{DiskOperation, DiskQueue};
 use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeId};
 
-use crate::data::{DataReport, journal};
+use crate::data::DataReport;
 use crate::session::core_message::{BarrierResult, CoreMessage};
 use crate::session::response::{ClientResponse, ReplyTo};
 
@@ -32,7 +32,7 @@ pub struct Output {
     /// Messages of the session and the shard to other nodes.
     pub peers: Vec<(NodeId, Box<PeerMessage>)>,
     /// Journal operations. The result of each comes back as a data event.
-    pub disk: Vec<(journal::DiskQueue, DiskOperation)>,
+    pub disk: Vec<(DiskQueue, DiskOperation)>,
     /// Conditions of the shard to report to operators.
     pub reports: Vec<DataReport>,
     /// Progress of slot ownership to report to meta.

@@ -14,8 +14,8 @@ use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::model::probe::ProbeResult;
 
 use super::{Engine, EngineOptions, Observer};
-use crate::gateway::probes::ProbePolicy;
-use crate::gateway::stored::{
+use crate::persistent::probes::ProbePolicy;
+use crate::persistent::{
     InstanceChange, InstanceKey, ListingCore, ListingEffect, ListingOptions, Probe, StoredListing,
 };
 use crate::session::{self, Session};

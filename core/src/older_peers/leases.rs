@@ -24,11 +24,11 @@ use rollcall_protocol::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 
 use super::TYPED_PROTOCOL;
-use crate::gateway::leases::{
+use crate::access::{Caller, Principal, Protocol};
+use crate::leases::{
     CallId, LeaseContent, LeaseKey, LeaseMessage, LeaseOffer, LeaseReply, LeaseRequest, LeaseTerms,
     LeaseWrite, OfferOutcome,
 };
-use crate::gateway::{Caller, Principal, Protocol};
 
 /// The first link protocol in which lease messages have the age of a text.
 pub const TEXT_AGE_PROTOCOL: u8 = 13;

@@ -44,7 +44,7 @@ use super::options::SessionOptions;
 use super::refusal::{RefusalReason, RefusedRegistration};
 use super::request::RegistrationInfo;
 use super::response::{ClientResponse, RegistrationKind};
-use crate::gateway::Revocation;
+use crate::access::Revocation;
 use crate::limits;
 use crate::query::topic::{Projection, TopicKey};
 use connections::{ClientConnection, ConnectionTable};

@@ -17,7 +17,7 @@ use rollcall_protocol::model::version::DatumVersion;
 
 use super::refusal::RefusalReason;
 use super::response::ReplyTo;
-use crate::gateway::Revocation;
+use crate::access::Revocation;
 
 pub use crate::query::topic::Projection;
 
@@ -184,7 +184,7 @@ pub struct BatchCall {
 
 /// The results of requests that only gateway connections make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GatewayOutcome {
+pub enum VirtualOutcome {
     /// The owner has the batch.
     BatchStored,
     /// The owner takes only single instances, and nothing has changed.
@@ -323,7 +323,7 @@ pub enum ToSocket {
     Answered {
         origin: RequestOrigin,
         /// The result, or the refusal.
-        outcome: Result<GatewayOutcome, Box<ServiceRefusal>>,
+        outcome: Result<VirtualOutcome, Box<ServiceRefusal>>,
     },
     /// A batch has changed the number of a connection's publishers.
     PublishersCounted {

@@ -18,7 +18,7 @@ use rollcall_protocol::model::version::DatumVersion;
 use super::core_message::{Barrier, BarrierResult, ClosedBy, CoreMessage, RequestOrigin};
 use super::request::ClientRequest;
 use super::response::{ClientResponse, ReplyTo};
-use crate::gateway::{KeyChange, Revocation};
+use crate::access::{KeyChange, Revocation};
 use crate::query::AdminCommand;
 
 /// An input of the session.

@@ -19,7 +19,7 @@ use super::Session;
 use super::core_message::{CoreMessage, RequestOrigin, ToHome};
 use super::event::Effect;
 use super::response::ClientResponse;
-use crate::gateway::Revocation;
+use crate::access::Revocation;
 use crate::query::AdminCommand;
 use crate::query::topic::{Projection, TopicKey};
 

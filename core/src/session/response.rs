@@ -10,7 +10,7 @@ use rollcall_protocol::sofa::{
     PushResult, RegisterResponse, register_response, result, sync_config_response,
 };
 
-use super::core_message::GatewayOutcome;
+use super::core_message::VirtualOutcome;
 use super::introduction::Introduction;
 use super::refusal::RefusedRegistration;
 
@@ -77,7 +77,7 @@ pub enum ClientResponse {
     /// The registration was refused.
     Refused(Box<RefusedRegistration>),
     /// A result that no Bolt request has.
-    Gateway(GatewayOutcome),
+    Gateway(VirtualOutcome),
     /// The data centers whose lists the client may use.
     SyncConfig {
         /// The names that pushes carry, the local data center first.

@@ -8,8 +8,8 @@ use rollcall_protocol::model::names::RegisterId;
 use super::replacement::Replacement;
 use super::requests::{Outcome, Pending, check_names, closed, guarded};
 use super::writes::{InstanceTexts, cause_of_removal};
-use super::{GatewayHost, GatewayTable};
-use crate::gateway::HeldRegistration;
+use super::{TableHost, VirtualConnections};
+use crate::access::HeldRegistration;
 use crate::session::RefusalReason;
 use crate::session::request::{BatchInstance, BatchRequest, ClientRequest, RegistrationInfo};
 
@@ -31,7 +31,7 @@ pub(super) enum BatchAttempt {
     AboveRemoval,
 }
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     pub(super) fn send_batch(
         &mut self,
         call: usize,

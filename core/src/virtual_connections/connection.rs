@@ -13,8 +13,8 @@ use slab::Slab;
 use super::polls::PolledSubscriptions;
 use super::repeats::PushRepeats;
 use super::revocation::Reregistration;
-use crate::gateway::leases::LeaseClient;
-use crate::gateway::{GrantTable, Protocol};
+use crate::access::{GrantTable, Protocol};
+use crate::leases::LeaseClient;
 use crate::session::Event;
 
 /// A subscription of a connection. Its id is unique only within its service.

@@ -8,7 +8,7 @@ use rollcall_protocol::model::names::{ConnectId, CoreId, NodeId, RegisterId};
 use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::refusal::Refusal;
 
-use crate::gateway::leases::LeaseReply;
+use crate::leases::LeaseReply;
 
 /// The response to a call.
 pub type CallResult = Result<Reply, Refusal>;
@@ -46,7 +46,7 @@ impl Reply {
 
 /// An output of the table. `C` identifies a call.
 #[derive(Debug)]
-pub enum GatewayEffect<C> {
+pub enum TableEffect<C> {
     /// Answer a call.
     Respond(C, CallResult),
     /// Send a list to a client, and report when it is sent and when it is acknowledged.

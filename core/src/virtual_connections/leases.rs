@@ -14,13 +14,13 @@ use rollcall_protocol::support::budget::RemovalAllowance;
 use slab::Slab;
 
 use super::requests::{Outcome, Pending, Submitted, closed};
-use super::{ClientKind, GatewayHost, GatewayTable, LeaseRoute, Reply};
-use crate::gateway::homes::Homes;
-use crate::gateway::leases::{
+use super::{ClientKind, LeaseRoute, Reply, TableHost, VirtualConnections};
+use crate::access::{Caller, Grant, HeldRegistration, check_name};
+use crate::leases::homes::Homes;
+use crate::leases::{
     LeaseClient, LeaseEffect, LeaseEvent, LeaseKey, LeaseMessage, LeaseReply, LeaseRequest, Leases,
     PublishError,
 };
-use crate::gateway::{Caller, Grant, HeldRegistration, check_name};
 use crate::limits;
 use crate::session::RefusalReason;
 use crate::session::request::{ClientRequest, RegistrationInfo};
@@ -68,7 +68,7 @@ impl<C> LeaseState<C> {
     }
 }
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// Authorizes a request, and has the home of its lease carry it out.
     pub fn lease(&mut self, caller: &Caller, request: LeaseRequest, call: H::Call) {
         let grant = self.options.guard.authorize(caller, Permission::Publish, request.service());

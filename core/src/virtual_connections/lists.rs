@@ -19,10 +19,11 @@ use smallvec::SmallVec;
 use super::connection::{Connections, SubscriptionId};
 use super::liveness::not_ready;
 use super::requests::Outcome;
-use super::{ClientKind, GatewayHost, GatewayTable, Reply};
-use crate::gateway::list_times::ListTimes;
-use crate::gateway::{Grant, ListFormat, answers};
+use super::{ClientKind, Reply, TableHost, VirtualConnections};
+use crate::access::list_times::ListTimes;
+use crate::access::{Grant, ListFormat};
 use crate::limits;
+use crate::sdk_answers;
 use crate::session::Event;
 use crate::session::core_message::{
     Barrier, BarrierKind, Fallback, ListRead, Projection, ReadKind,
@@ -118,7 +119,7 @@ impl<C> ListCalls<C> {
     }
 }
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// Subscribes a gRPC client and returns the current list, even if an overlapping call unsubscribes.
     pub fn subscribe(
         &mut self,
@@ -310,7 +311,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         let OfferedList { json: list, version, changed, .. } = offered;
         let numbers = self.calls_of(id, &subscription);
         let (mut is_pushed, mut is_stored) = (numbers.is_empty(), false);
-        let redates = !numbers.is_empty() && answers::redates_lists(self.sdk_of(id));
+        let redates = !numbers.is_empty() && sdk_answers::redates_lists(self.sdk_of(id));
         for number in numbers {
             if self.spares_poller(id) && version.is_partial(self.now) {
                 self.fail_list_call(number, not_ready());
@@ -431,7 +432,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     fn follows_missed_list(&self, number: u32) -> bool {
         let call = self.lists.calls.get(&number).filter(|it| it.kind == ListCallKind::Subscribe);
         call.and_then(|it| self.connections.get(it.connection))
-            .filter(|it| answers::shortens_waits(it.sdk))
+            .filter(|it| sdk_answers::shortens_waits(it.sdk))
             .and_then(|it| it.list_missed_at)
             .is_some_and(|at| self.now.monotonic.since(at) < limits::NACOS_LIST_TIMEOUT)
     }

@@ -12,8 +12,8 @@ use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
-use super::{ClientKind, GatewayEffect, GatewayHost, GatewayTable};
-use crate::gateway::leases::LeaseEvent;
+use super::{ClientKind, TableEffect, TableHost, VirtualConnections};
+use crate::leases::LeaseEvent;
 use crate::limits;
 
 /// What has happened to this core and its node.
@@ -58,7 +58,7 @@ impl NodeCondition {
     }
 }
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// Whether this node may have been removed during a stall, and has had no time to learn of that.
     pub(super) fn may_be_deposed(&self) -> bool {
         let is_recent = |at| self.now.monotonic.since(at) < limits::READ_BARRIER_TIMEOUT / 2;
@@ -175,7 +175,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             Some(at) if now.since(at) >= probe_timeout => self.close(id, SocketEndedBy::Silent),
             None if now.since(connection.active_at) >= limits::NACOS_IDLE_TIMEOUT => {
                 connection.probed_at = Some(now);
-                self.emit(GatewayEffect::Probe(id));
+                self.emit(TableEffect::Probe(id));
             }
             _ => {}
         }

@@ -3,10 +3,10 @@
 use rollcall_protocol::model::names::ConnectId;
 
 use super::lists::{ListCallKind, OfferedList};
-use super::{ClientKind, GatewayEffect, GatewayHost, GatewayTable, ListUpdate};
+use super::{ClientKind, ListUpdate, TableEffect, TableHost, VirtualConnections};
 use crate::session::core_message::PinnedList;
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// Looks up the pinned list for a call whose first push may be withheld.
     pub(super) fn on_pushes_stopped(&mut self, number: u32) {
         if let Some(call) = self.lists.get(number) {
@@ -44,7 +44,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             ListCallKind::Watch { .. } => {
                 let (number, register_ids) = (ListUpdate::NO_PUSH, vec![name]);
                 let update = ListUpdate { number, version, json, ref_time: None, register_ids };
-                self.emit(GatewayEffect::Push(id, update));
+                self.emit(TableEffect::Push(id, update));
             }
             ListCallKind::Query | ListCallKind::Poll => {}
         }

@@ -12,8 +12,8 @@ use rollcall_protocol::nacos::InstanceFilter;
 use super::lists::ListCallKind;
 use super::liveness::not_ready;
 use super::requests::closed;
-use super::{ClientKind, GatewayHost, GatewayTable};
-use crate::gateway::{Grant, ListFormat};
+use super::{ClientKind, TableHost, VirtualConnections};
+use crate::access::{Grant, ListFormat};
 use crate::limits;
 
 /// One key's polls keep no other key's alive.
@@ -52,7 +52,7 @@ impl PolledSubscription {
     }
 }
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// Returns the current list. A poller with a UDP port also receives changes for a while.
     pub fn poll(&mut self, id: ConnectId, grant: &Grant, filter: InstanceFilter, call: H::Call) {
         let (now, number) = (self.now.monotonic, self.next_number());

@@ -7,13 +7,13 @@ use rollcall_protocol::nacos::{InstanceFilter, service_info};
 use smallvec::SmallVec;
 
 use super::lists::OfferedList;
-use super::{GatewayEffect, GatewayHost, GatewayTable, ListUpdate};
-use crate::gateway::ListFormat;
+use super::{ListUpdate, TableEffect, TableHost, VirtualConnections};
+use crate::access::ListFormat;
 use crate::query::topic::Projection;
 use crate::session::pushes::PushContent;
 use crate::session::{Event, Session};
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     pub(super) fn on_push(&mut self, id: ConnectId, number: u32, session: &mut Session) {
         let Some(takes_json) = self.connections.get(id).map(|it| it.kind.takes_json()) else {
             return;
@@ -67,7 +67,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         } else if self.host.has_room_for_push(id) {
             for (json, register_ids, ref_time) in lists {
                 let update = ListUpdate { number, version, json, ref_time, register_ids };
-                self.emit(GatewayEffect::Push(id, update));
+                self.emit(TableEffect::Push(id, update));
             }
         } else {
             session.on_blocked(id, number);

@@ -9,9 +9,10 @@ use rollcall_protocol::nacos::InstanceFilter;
 
 use super::lists::ListCallKind;
 use super::requests::closed;
-use super::{GatewayHost, GatewayTable};
-use crate::gateway::{Grant, ListFormat, answers, check_name};
+use super::{TableHost, VirtualConnections};
+use crate::access::{Grant, ListFormat, check_name};
 use crate::limits;
+use crate::sdk_answers;
 use crate::session::core_message::{Barrier, BarrierKind, ListLookup, Projection};
 
 /// A query that waits for the home core.
@@ -22,7 +23,7 @@ pub(super) struct PendingLookup<C> {
     call: C,
 }
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// Returns the current list of the grant's service.
     pub fn query(&mut self, id: ConnectId, grant: &Grant, filter: InstanceFilter, call: H::Call) {
         let number = self.next_number();
@@ -35,7 +36,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         {
             return self.subscribe_once(number, query);
         }
-        let is_refresh = answers::redates_lists(connection.sdk);
+        let is_refresh = sdk_answers::redates_lists(connection.sdk);
         let projection = Projection::Instances(query.filter.clone());
         self.look_up(id, number, grant.service().clone(), projection, is_refresh);
         self.lookups.insert(number, query);

@@ -3,14 +3,14 @@
 use rollcall_protocol::model::names::ConnectId;
 
 use super::connection::QueuedEvent;
-use super::{ConnectionChange, GatewayEffect, GatewayHost, GatewayTable};
+use super::{ConnectionChange, TableEffect, TableHost, VirtualConnections};
 use crate::engine::{Engine, Observer};
 use crate::session::Event;
 
 /// The most events of one connection that are handled before other connections get their turn.
 const EVENTS_PER_TURN: usize = 256;
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// Whether there is nothing for [`Self::feed`] or [`Self::take_lease_messages`].
     pub fn is_idle(&self) -> bool {
         self.connections.ready.is_empty()
@@ -65,7 +65,7 @@ impl<H: GatewayHost> GatewayTable<H> {
                     changes.push(ConnectionChange::Closed(connect_id, ended_by));
                     engine.enqueue(Event::Closed { connect_id, closed_by: ended_by.into() });
                     self.connections.remove(connect_id);
-                    return self.emit(GatewayEffect::Ended(connect_id));
+                    return self.emit(TableEffect::Ended(connect_id));
                 }
                 None => return,
             }

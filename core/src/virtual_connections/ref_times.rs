@@ -18,11 +18,11 @@ use rollcall_protocol::nacos::InstanceFilter;
 use rollcall_protocol::nacos::ref_time::{self, TimeScale};
 
 use super::lists::OfferedList;
-use super::{GatewayHost, GatewayTable, Reply};
-use crate::gateway::answers;
-use crate::gateway::list_times::ListTimes;
+use super::{Reply, TableHost, VirtualConnections};
+use crate::access::list_times::ListTimes;
+use crate::sdk_answers;
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// Sets what this node's wall clock lacks to agree with the other nodes.
     pub fn set_clock_correction(&mut self, correction_ms: i64) {
         self.list_clock.correction_ms = correction_ms;
@@ -83,7 +83,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         let Some(connection) = self.connections.get(id).filter(|_| id.is_grpc()) else {
             return Reply::List(list);
         };
-        let is_refresh = follows_owner && answers::redates_lists(connection.sdk);
+        let is_refresh = follows_owner && sdk_answers::redates_lists(connection.sdk);
         let may_subscribe = !filter.only_healthy && connection.grants.subscribes(service);
         let Some(encoded) = (is_refresh || may_subscribe).then(|| ref_time::read(&list)).flatten()
         else {

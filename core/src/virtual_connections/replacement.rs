@@ -17,8 +17,8 @@ use rollcall_protocol::model::names::RegisterId;
 use rollcall_protocol::model::publisher::OVERHEAD_BYTES;
 
 use super::writes::InstanceTexts;
-use super::{GatewayHost, GatewayTable};
-use crate::gateway::{Grant, GrantTable};
+use super::{TableHost, VirtualConnections};
+use crate::access::{Grant, GrantTable};
 use crate::limits;
 
 /// Instances that are published together, with their texts.
@@ -67,7 +67,7 @@ impl Replacement {
     }
 }
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// Takes the next step of a replacement whose requests are all answered.
     pub(super) fn advance(&mut self, key: usize, mut replacement: Replacement) {
         let call = &self.writes.calls[key];

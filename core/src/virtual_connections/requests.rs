@@ -9,11 +9,11 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::batches::SentBatch;
 use super::writes::Publication;
-use super::{GatewayHost, GatewayTable, Reply};
-use crate::gateway::leases::{LeaseEffect, LeaseReply};
-use crate::gateway::{Grant, GrantTable, HeldRegistration, ListFormat, check_name};
+use super::{Reply, TableHost, VirtualConnections};
+use crate::access::{Grant, GrantTable, HeldRegistration, ListFormat, check_name};
+use crate::leases::{LeaseEffect, LeaseReply};
 use crate::limits::{self, ClientTimes};
-use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, GatewayOutcome};
+use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, VirtualOutcome};
 use crate::session::request::{ClientRequest, RegistrationInfo};
 use crate::session::response::{ClientResponse, ReplyTo};
 use crate::session::{Event, RefusalReason};
@@ -39,7 +39,7 @@ pub(super) enum Pending<C> {
     HomelessLeaseEnd(C),
 }
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// Makes later reads of a service include a change that its owner got from another node.
     pub fn note_write(&mut self, service: DataInfoId, call: H::Call, reply: Reply) {
         let (number, kind) = (self.next_number(), BarrierKind::Write);
@@ -90,11 +90,11 @@ impl<H: GatewayHost> GatewayTable<H> {
         }
         match pending {
             Some(Pending::HomelessLeaseEnd(call))
-                if special == Some(GatewayOutcome::LeaseEndedAtOwner) =>
+                if special == Some(VirtualOutcome::LeaseEndedAtOwner) =>
             {
                 self.respond(call, Ok(Reply::Lease(LeaseReply::Ended)))
             }
-            Some(Pending::Batch(batch)) if special == Some(GatewayOutcome::BatchUnsupported) => {
+            Some(Pending::Batch(batch)) if special == Some(VirtualOutcome::BatchUnsupported) => {
                 self.on_batch_unsupported(number, *batch)
             }
             Some(pending) => self.complete(id, number, pending, outcome),

@@ -14,8 +14,8 @@ use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_protocol::model::names::{ConnectId, DataInfoId};
 
-use super::{ClientKind, GatewayHost, GatewayTable};
-use crate::gateway::{Caller, Grant, Guard, Principal};
+use super::{ClientKind, TableHost, VirtualConnections};
+use crate::access::{Caller, Grant, Guard, Principal};
 use crate::limits;
 
 /// The reasons to make a client register again.
@@ -55,7 +55,7 @@ impl Reregistration {
     }
 }
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// The current access keys.
     pub fn guard(&self) -> &Guard {
         &self.options.guard

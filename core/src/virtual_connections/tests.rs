@@ -16,10 +16,10 @@ use rollcall_protocol::model::publisher::Precedence;
 use rollcall_protocol::nacos::{Instance, InstanceFilter, ref_time, service_info};
 
 use super::*;
+use crate::access::{Caller, Grant, Protocol};
 use crate::engine::tests::fixture::{TestEngine, TestSetup, run_engine};
-use crate::gateway::homes::{HomeCandidate, Homes};
-use crate::gateway::leases::{LeaseEvent, LeaseReply, LeaseRequest};
-use crate::gateway::{Caller, Grant, Protocol};
+use crate::leases::homes::{HomeCandidate, Homes};
+use crate::leases::{LeaseEvent, LeaseReply, LeaseRequest};
 use crate::session::RefusalReason;
 use crate::session::core_message::BarrierResult;
 
@@ -29,7 +29,7 @@ struct Host {
     has_room: bool,
 }
 
-impl GatewayHost for Host {
+impl TableHost for Host {
     type Call = &'static str;
     type Permit = ();
 
@@ -47,7 +47,7 @@ impl GatewayHost for Host {
 }
 
 struct Node {
-    table: GatewayTable<Host>,
+    table: VirtualConnections<Host>,
     engine: TestEngine,
     /// Read barriers get no result, as if the owner were down.
     loses_barriers: bool,
@@ -105,7 +105,7 @@ impl Node {
             memory: MemoryBudget::new(usize::MAX),
         };
         Self {
-            table: GatewayTable::new(now, Host { has_room: true }, options),
+            table: VirtualConnections::new(now, Host { has_room: true }, options),
             engine,
             loses_barriers: false,
             withheld: None,
@@ -154,22 +154,22 @@ impl Node {
         seen
     }
 
-    fn perform(&mut self, effect: GatewayEffect<&str>) -> Option<String> {
+    fn perform(&mut self, effect: TableEffect<&str>) -> Option<String> {
         Some(match effect {
-            GatewayEffect::Respond(call, Ok(Reply::Redated(list, time))) => {
+            TableEffect::Respond(call, Ok(Reply::Redated(list, time))) => {
                 self.ref_times.push(time);
                 format!("{call} [{}]", hosts(&list))
             }
-            GatewayEffect::Respond(call, Ok(Reply::List(list))) => {
+            TableEffect::Respond(call, Ok(Reply::List(list))) => {
                 self.ref_times.extend(ref_time::read(&list));
                 format!("{call} [{}]", hosts(&list))
             }
-            GatewayEffect::Respond(call, Ok(Reply::Lease(LeaseReply::Registered { .. }))) => {
+            TableEffect::Respond(call, Ok(Reply::Lease(LeaseReply::Registered { .. }))) => {
                 call.to_owned()
             }
-            GatewayEffect::Respond(call, Ok(reply)) => format!("{call} {reply:?}"),
-            GatewayEffect::Respond(call, Err(refusal)) => format!("{call}: {refusal}"),
-            GatewayEffect::Push(id, list) => {
+            TableEffect::Respond(call, Ok(reply)) => format!("{call} {reply:?}"),
+            TableEffect::Respond(call, Err(refusal)) => format!("{call}: {refusal}"),
+            TableEffect::Push(id, list) => {
                 self.table.on_sent(id, list.number);
                 if !self.omits_acknowledgements {
                     self.table.on_acknowledged(id, list.number, true);
@@ -177,12 +177,12 @@ impl Node {
                 self.ref_times.extend(list.ref_time.or(ref_time::read(&list.json)));
                 format!("push [{}]", hosts(&list.json))
             }
-            GatewayEffect::Probe(_) => "probe".to_owned(),
-            GatewayEffect::Close(id, ended_by) => {
+            TableEffect::Probe(_) => "probe".to_owned(),
+            TableEffect::Close(id, ended_by) => {
                 self.table.on_closed(id, ended_by);
                 format!("close {ended_by:?}")
             }
-            GatewayEffect::Ended(_) => return None,
+            TableEffect::Ended(_) => return None,
         })
     }
 }

@@ -6,10 +6,10 @@ use rollcall_cluster::stats::Stats;
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::model::traffic::ClientTraffic;
 
-use super::{ClientKind, GatewayHost, GatewayTable};
-use crate::gateway::Protocol;
+use super::{ClientKind, TableHost, VirtualConnections};
+use crate::access::Protocol;
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// Adds to the traffic of a connection.
     pub fn count_traffic(&mut self, id: ConnectId, traffic: ClientTraffic) {
         if let Some(connection) = self.connections.get_mut(id) {

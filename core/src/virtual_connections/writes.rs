@@ -17,8 +17,8 @@ use smallvec::SmallVec;
 use super::batches::BatchAttempt;
 use super::replacement::Replacement;
 use super::requests::{Outcome, Pending, Submitted, closed, guarded};
-use super::{GatewayHost, GatewayTable, Reply};
-use crate::gateway::{Grant, GrantTable, check_name};
+use super::{Reply, TableHost, VirtualConnections};
+use crate::access::{Grant, GrantTable, check_name};
 use crate::limits;
 use crate::session::RefusalReason;
 
@@ -112,7 +112,7 @@ impl<C> WriteCall<C> {
     }
 }
 
-impl<H: GatewayHost> GatewayTable<H> {
+impl<H: TableHost> VirtualConnections<H> {
     /// Replaces a connection's instances of the grant's service. Subscribers never see a shorter
     /// list in between.
     pub fn set_instances(

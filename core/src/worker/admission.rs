@@ -7,7 +7,7 @@ use rollcall_cluster::admission::{AdmissionDecision, TurnConditions};
 use rollcall_cluster::load::{CoreLoadMeter, LoadSigns};
 
 use super::{CoreReport, CoreSample, WorkerHost, gateway, turn_time};
-use crate::gateway::leases::LeaseEvent;
+use crate::leases::LeaseEvent;
 use crate::limits;
 
 /// The event loop's side of admission control.

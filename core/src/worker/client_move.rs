@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use rollcall_meta_core::balance::MovedClients;
 use rollcall_protocol::model::names::ConnectId;
 
-use crate::gateway::answers::{MoveCause, MoveMethod};
+use crate::sdk_answers::{MoveCause, MoveMethod};
 
 /// The Nacos address of a node as `host:port`. Without one, a client picks a node itself.
 pub type MoveTarget = Option<Arc<str>>;

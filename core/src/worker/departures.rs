@@ -11,8 +11,8 @@ use rollcall_protocol::model::names::ConnectId;
 use super::client_move::{ClientMove, MovableClient};
 use super::handover::ClientHandover;
 use super::{CoreReport, WorkerEffect, WorkerHost, gateway, turn_time};
-use crate::gateway::answers::{self, MoveMethod};
 use crate::limits;
+use crate::sdk_answers::{self, MoveMethod};
 use crate::session::Event;
 
 const MOVED: SocketEndedBy = SocketEndedBy::Us(CloseReason::Drain);
@@ -68,7 +68,7 @@ impl Departures {
         let clients = clients_by_age(host);
         let as_movable = |&(stamp, id): &(u64, ConnectId)| {
             let method = match id.is_grpc() {
-                true => answers::move_method(host.table().sdk_of(id), request.cause())?,
+                true => sdk_answers::move_method(host.table().sdk_of(id), request.cause())?,
                 false => MoveMethod::Close,
             };
             let peer = host.engine().peek_session().peer(id);
@@ -137,7 +137,7 @@ fn can_move(host: &impl WorkerHost, id: ConnectId) -> bool {
 /// redirect is disconnected shortly afterwards.
 fn send_away(host: &mut impl WorkerHost, id: ConnectId, to: Option<&str>) {
     let sdk = host.table().sdk_of(id);
-    let is_notified = answers::notifies_before_move(sdk) && host.notify_all_listens(id);
+    let is_notified = sdk_answers::notifies_before_move(sdk) && host.notify_all_listens(id);
     let delay = match to.and_then(|it| it.rsplit_once(':')) {
         Some((name, port)) => {
             host.perform(WorkerEffect::Redirect { id, host: name, port });

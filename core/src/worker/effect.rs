@@ -9,9 +9,9 @@ use rollcall_protocol::model::closing::SocketEndedBy;
 use rollcall_protocol::model::names::{ConnectId, NodeId};
 
 use super::messages::{ClusterTopology, Ticket};
+use crate::access::Guard;
 use crate::engine::FederationEffect;
-use crate::gateway::Guard;
-use crate::gateway::stored::ListingEffect;
+use crate::persistent::ListingEffect;
 use crate::query::Query;
 use crate::virtual_connections::ConnectionChange;
 

@@ -4,9 +4,9 @@
 use rollcall_protocol::machine::{Instant, Now};
 
 use super::{SiblingMessage, WorkerEffect, WorkerHost, turn_time};
-use crate::gateway::leases::LeaseEvent;
+use crate::leases::LeaseEvent;
 use crate::limits;
-use crate::virtual_connections::{GatewayTable, LeaseRoute};
+use crate::virtual_connections::{LeaseRoute, VirtualConnections};
 
 /// The event loop's side of the gateway table.
 pub(super) struct GatewayDriver {
@@ -81,7 +81,7 @@ fn send_lease_messages(host: &mut impl WorkerHost) {
 /// not shorten that timer.
 pub(super) fn update<H: WorkerHost>(
     host: &mut H,
-    input: impl FnOnce(&mut GatewayTable<H::Gateway>),
+    input: impl FnOnce(&mut VirtualConnections<H::Gateway>),
 ) {
     let now = host.read_clock();
     host.update_table(|table, _| {

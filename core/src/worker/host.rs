@@ -17,11 +17,11 @@ use rollcall_protocol::model::names::{ConnectId, CoreId, NodeId};
 
 use super::effect::WorkerEffect;
 use super::messages::{ChannelInput, CoreReport, ProbeEvent, SiblingMessage};
+use crate::access::BoltPrincipals;
+use crate::config_store::ConfigListeners;
 use crate::engine::{ClientEffect, Engine, Observer};
-use crate::gateway::BoltPrincipals;
-use crate::gateway::config_store::ConfigListeners;
-use crate::gateway::leases::LeaseMessage;
-use crate::virtual_connections::{GatewayHost, GatewayTable};
+use crate::leases::LeaseMessage;
+use crate::virtual_connections::{TableHost, VirtualConnections};
 
 /// Everything around a worker machine.
 pub trait WorkerHost: ClientIo + NodeIo {}
@@ -34,7 +34,7 @@ pub trait CoreParts {
     /// The observer of the engine.
     type Observer: Observer;
     /// The host of the gateway table.
-    type Gateway: GatewayHost;
+    type Gateway: TableHost;
     /// A request that waits for admission.
     type Request;
 
@@ -45,11 +45,11 @@ pub trait CoreParts {
     /// The admission control of all front ends.
     fn admission(&self) -> &RefCell<AdmissionControl<Self::Request>>;
     /// The gateway table.
-    fn table(&self) -> impl Deref<Target = GatewayTable<Self::Gateway>>;
+    fn table(&self) -> impl Deref<Target = VirtualConnections<Self::Gateway>>;
     /// Sets the table to the engine's time, gives it an input, and carries out all its effects.
     fn update_table<T>(
         &mut self,
-        input: impl FnOnce(&mut GatewayTable<Self::Gateway>, &mut Engine<Self::Observer>) -> T,
+        input: impl FnOnce(&mut VirtualConnections<Self::Gateway>, &mut Engine<Self::Observer>) -> T,
     ) -> T;
     /// Gives the config listeners an input, and sends the notifications that become due.
     fn update_listeners(&mut self, input: impl FnOnce(&mut ConfigListeners));

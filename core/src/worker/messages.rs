@@ -16,9 +16,9 @@ use rollcall_protocol::model::names::{CoreId, DataInfoId, Name, NodeCore, NodeId
 use rollcall_protocol::model::probe::ProbeResult;
 
 use super::client_move::ClientMove;
-use crate::gateway::leases::LeaseMessage;
-use crate::gateway::probes::ProbePolicy;
-use crate::gateway::stored::Probe;
+use crate::leases::LeaseMessage;
+use crate::persistent::Probe;
+use crate::persistent::probes::ProbePolicy;
 use crate::query::{AdminCommand, Query};
 use crate::session::core_message::CoreMessage;
 

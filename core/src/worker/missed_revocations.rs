@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use rollcall_protocol::machine::{Instant, Now};
 
 use super::WorkerHost;
-use crate::gateway::{Guard, KeyChange};
+use crate::access::{Guard, KeyChange};
 use crate::{data, limits};
 
 /// One change, or several consecutive ones.

@@ -12,8 +12,8 @@ use rollcall_protocol::model::names::{CoreId, Incarnation, NodeId};
 
 use super::follower_batches::FollowerBatches;
 use super::{ClusterTopology, SiblingMessage, WorkerEffect, WorkerHost, gateway, turn_time};
-use crate::gateway::homes::{HomeCandidate, Homes};
-use crate::gateway::leases::LeaseEvent;
+use crate::leases::LeaseEvent;
+use crate::leases::homes::{HomeCandidate, Homes};
 use crate::limits;
 use crate::older_peers::{self, Translation};
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use rollcall_protocol::machine::Instant;
 
 use super::{ClusterTopology, ProbeEvent, WorkerEffect, WorkerHost, turn_time};
-use crate::gateway::probes::ProbePolicy;
 use crate::limits;
+use crate::persistent::probes::ProbePolicy;
 
 /// The schedule of a core's probes.
 #[derive(Default)]

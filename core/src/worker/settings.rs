@@ -12,7 +12,7 @@ use rollcall_meta_core::{MetaCommand, MetaState};
 use rollcall_protocol::model::names::{ConnectId, DataInfoId};
 
 use super::{WorkerEffect, WorkerHost, gateway};
-use crate::gateway::{Guard, KeyChange, Revocation};
+use crate::access::{Guard, KeyChange, Revocation};
 use crate::query::AdminCommand;
 use crate::session::Event;
 

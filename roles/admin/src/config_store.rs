@@ -17,6 +17,7 @@ pub(super) mod versions;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_base::config_store::kind::known_kind;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
@@ -159,7 +160,7 @@ impl ConfigEdit {
         let kept = current.map_or_else(fresh, ConfigRecord::of);
         let kind = match &self.kind {
             Some(kind) if self.kind != kept.kind => {
-                Some(record::known_kind(kind).map_err(invalid)?.to_owned())
+                Some(known_kind(kind).map_err(invalid)?.to_owned())
             }
             _ => kept.kind,
         };

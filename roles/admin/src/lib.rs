@@ -40,8 +40,7 @@ pub use node::{
     ProposalOutcome, QueryError, RaftFacts, SlotFacts, check_supported,
 };
 pub use peer_query::{AdminPeerQuery, PeerError};
-pub use rollcall_base::http::access::AccessPolicy;
-pub use rollcall_cluster::link::Roles;
+use rollcall_cluster::link::Roles;
 pub use server::AdminServer;
 
 pub use api::centers::configure as configure_center;
@@ -51,22 +50,6 @@ pub use operations::dns_names::resolve as services_named;
 pub use queries::gather::counts;
 pub use readiness::readiness;
 pub use server::routes::is_nacos_admin_path;
-
-// The old paths of internal items.
-#[doc(hidden)]
-pub use rollcall_base::admin_api::{
-    cluster::NodeLoad,
-    services::{
-        BusiestServices, BusyService, InstanceState, Registration, RegistrationKind,
-        RegistrationList, ServiceEntry,
-    },
-};
-#[doc(hidden)]
-pub use {
-    config_store as configs, node::ConfigStoreFacts as ConfigFacts, operations::audit,
-    operations::catalog, operations::config_checks, operations::dns_names, operations::history,
-    operations::overrides, operations::settings,
-};
 
 /// The SOFARegistry server that an HTTP port stands in for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -12,7 +12,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use rollcall_cluster::history::HistoryFilter;
-use rollcall_core::gateway::config_store::ListenSelection;
+use rollcall_core::config_store::ListenSelection;
 use rollcall_core::query::AdminCommand;
 use rollcall_io::links::{LinkRequestError, SendError};
 use rollcall_meta_core::auth::KeyEdits;

@@ -18,7 +18,7 @@ use rollcall_base::http::access::{AccessPolicy, bearer};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::powershell;
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_core::gateway::Protocol;
+use rollcall_core::access::Protocol;
 use rollcall_core::limits;
 use rollcall_io::http::{
     Admitted, HandoffChannel, HttpLimits, HttpListener, HttpRefusal, HttpRequest, HttpResponse,

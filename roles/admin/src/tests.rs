@@ -29,6 +29,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::{HeaderMap, Method, StatusCode};
+use rollcall_base::http::access::AccessPolicy;
 use rollcall_core::query::AdminCommand;
 use rollcall_io::executor::{WakeHandle, run_control};
 use rollcall_io::http::{Admitted, HttpRequest, HttpService};

@@ -9,7 +9,3 @@ pub mod feed;
 mod imported_entry;
 pub mod kind;
 pub mod transfer;
-
-// The old path of an internal module.
-#[doc(hidden)]
-pub use crate::admin_api::import_report;

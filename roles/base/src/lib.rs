@@ -20,24 +20,3 @@ pub mod output;
 pub mod process;
 pub mod text;
 pub mod tls;
-
-// The old paths of internal modules.
-#[doc(hidden)]
-pub use config_store::{archive as config_archive, kind as config_kind};
-
-#[doc(hidden)]
-pub mod runtime {
-    pub use crate::admin_client::{self, port_hint};
-    pub use crate::auth::{keys, node_guard, passwords};
-    pub use crate::host::{self, memory_shares};
-    pub use crate::log::{self, change_trace};
-    pub use crate::messages;
-    pub use crate::process::{exit, release, systemd};
-    pub use crate::text::{near_matches, printable};
-    pub use crate::tls;
-    pub use rollcall_core::worker::client_move;
-
-    pub mod config_feed {
-        pub use crate::config_store::feed::{ConfigStoreFeed as ConfigFeed, *};
-    }
-}

@@ -7,9 +7,10 @@ pub mod users;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use rollcall_core::gateway::Grant;
+use rollcall_core::access::Grant;
 use rollcall_core::query::QueryResult;
-use rollcall_core::worker::{CoreReport, SiblingMessage};
+use rollcall_core::worker::{CoreReport, SiblingMessage, Ticket, ToCore};
+use rollcall_meta_core::auth::LoginLink;
 use rollcall_protocol::model::names::CoreId;
 use rollcall_protocol::nacos::InstanceFilter;
 use rollcall_protocol::refusal::Refusal;
@@ -18,12 +19,6 @@ pub use control::{
     ClientConfigWrite, ControlRequest, ControlResponse, GroupNames, NodeReadiness, OverrideRequest,
     StoreRequest,
 };
-
-// The old paths of these types.
-#[doc(hidden)]
-pub use rollcall_core::worker::{ClusterTopology, Ticket, ToCore};
-#[doc(hidden)]
-pub use rollcall_meta_core::auth::LoginLink;
 
 /// A message between two executors.
 #[derive(Debug)]

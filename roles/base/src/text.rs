@@ -2,7 +2,3 @@
 
 pub mod near_matches;
 pub mod printable;
-
-// The old path of an internal module.
-#[doc(hidden)]
-pub use crate::config::password_text;

@@ -13,7 +13,7 @@ use rollcall_admin::operations::settings;
 use rollcall_base::auth::keys;
 use rollcall_base::auth::passwords::hash_password;
 use rollcall_base::config::{Config, LOGIN_ADVICE};
-use rollcall_core::gateway::stored::WriteStep;
+use rollcall_core::persistent::WriteStep;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, closed, first_user, password_salt};
 use rollcall_meta_core::{MetaCommand, MetaState};

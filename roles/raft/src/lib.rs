@@ -8,7 +8,3 @@ pub mod database;
 pub mod dialer;
 pub mod raft;
 pub mod store;
-
-// The old paths of these items.
-#[doc(hidden)]
-pub use raft::*;

@@ -14,10 +14,8 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use rollcall_base::config::Config;
 use rollcall_cluster::stats::Stats;
-use rollcall_core::gateway::dns::{
-    self, DnsAccess, DnsClient, DnsControls, DnsServer, SubscriptionChange,
-};
-use rollcall_core::gateway::{Caller, Grant, Protocol};
+use rollcall_core::access::{Caller, Grant, Protocol};
+use rollcall_core::dns::{self, DnsAccess, DnsClient, DnsControls, DnsServer, SubscriptionChange};
 use rollcall_core::virtual_connections::ClientKind;
 use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::{WakeHandle, rt};

@@ -1,4 +1,4 @@
-//! Drives a core's [`GatewayTable`] for the front ends that do not speak Bolt.
+//! Drives a core's [`VirtualConnections`] for the front ends that do not speak Bolt.
 //!
 //! It gives the table the time, carries out its effects and wakes the worker. A front end reaches the
 //! table only with a grant from the core's guard. The gateway also holds the channel to the control
@@ -36,11 +36,11 @@ use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::messages::PollMessage;
 use rollcall_cluster::admission::connections::Admission;
-use rollcall_core::gateway::{EstablishedKeys, Guard, KeyChange};
+use rollcall_core::access::{EstablishedKeys, Guard, KeyChange};
 use rollcall_core::limits;
 use rollcall_core::session::WriteEpoch;
 use rollcall_core::session::queries::TransportInfo;
-use rollcall_core::virtual_connections::{GatewayEffect, GatewayTable, TableOptions};
+use rollcall_core::virtual_connections::{TableEffect, TableOptions, VirtualConnections};
 use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::WakeHandle;
 use rollcall_io::log_limit::LogLimiter;
@@ -74,7 +74,7 @@ pub use stored::StoredInstances;
 pub(crate) use transfers::{off_core, off_core_if_large};
 pub(crate) use watcher::ListWatcher;
 
-pub(crate) type Table = GatewayTable<Outlets>;
+pub(crate) type Table = VirtualConnections<Outlets>;
 
 /// What a gateway is created with.
 pub(crate) struct GatewayOptions {
@@ -216,21 +216,21 @@ impl Gateway {
         }
     }
 
-    fn perform(&self, effect: GatewayEffect<Call>) {
+    fn perform(&self, effect: TableEffect<Call>) {
         match effect {
-            GatewayEffect::Respond(call, result) => self.respond(call, result),
-            GatewayEffect::Push(id, list) => self.push(id, list),
-            GatewayEffect::Probe(id) => {
+            TableEffect::Respond(call, result) => self.respond(call, result),
+            TableEffect::Push(id, list) => self.push(id, list),
+            TableEffect::Probe(id) => {
                 if let Some(client) = self.grpc_client(id) {
                     client.outbox.send(response::liveness_probe(), None);
                 }
             }
-            GatewayEffect::Close(id, ended_by) => {
+            TableEffect::Close(id, ended_by) => {
                 if let Some(client) = self.grpc_client(id) {
                     client.outbox.close(ended_by);
                 }
             }
-            GatewayEffect::Ended(id) => self.on_ended(id),
+            TableEffect::Ended(id) => self.on_ended(id),
         }
     }
 

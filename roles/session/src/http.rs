@@ -40,7 +40,7 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::{history, reply};
 use rollcall_base::messages::catalog::CatalogQuery;
 use rollcall_cluster::admission::WorkClass;
-use rollcall_core::gateway::{Caller, Grant, Protocol};
+use rollcall_core::access::{Caller, Grant, Protocol};
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};

@@ -18,7 +18,7 @@ use rollcall_base::config::redaction::redact_url;
 use rollcall_base::http::browser::{is_from_browser, may_be_from_page};
 use rollcall_base::http::{is_v1_path, powershell, reply};
 use rollcall_cluster::admission::OVERLOADED;
-use rollcall_core::gateway::Protocol;
+use rollcall_core::access::Protocol;
 use rollcall_core::limits;
 use rollcall_io::http::{
     Admitted, HandoffChannel, Http2Connection, HttpBody, HttpCapacity, HttpListener, HttpRefusal,

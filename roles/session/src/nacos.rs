@@ -33,7 +33,7 @@ use std::time::Duration;
 use rollcall_base::messages::PollMessage;
 use rollcall_cluster::admission::AdmissionCounts;
 use rollcall_cluster::stats::Stats;
-use rollcall_core::gateway::Protocol;
+use rollcall_core::access::Protocol;
 use rollcall_core::query::ClientInfo;
 use rollcall_core::worker::ClusterTopology;
 use rollcall_io::grpc::{self, GrpcSendQueue, GrpcServer};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use rollcall_base::auth::node_guard::NodeGuard;
 use rollcall_cluster::history::Cause;
-use rollcall_core::gateway::{BoltPrincipals, ConnectionIdentity, Credential, Guard, Principal};
+use rollcall_core::access::{BoltPrincipals, ConnectionIdentity, Credential, Guard, Principal};
 use rollcall_core::limits;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_core::session::response::{ClientResponse, ReplyTo};

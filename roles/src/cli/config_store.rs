@@ -20,6 +20,7 @@ use rollcall_admin::config_store::{NO_SUCH_ENTRY, NO_SUCH_VERSION, record};
 use rollcall_admin::console::figures;
 use rollcall_base::admin_api::config_store::{EntryDescription, EntryPage, EntryWrite};
 use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::config_store::kind::known_kind;
 use rollcall_base::output::{Output, warn};
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
@@ -179,7 +180,7 @@ fn content_request(
     mut fields: Value,
     advice: &str,
 ) -> Result<String, Error> {
-    let kind = args.kind.as_deref().map(record::known_kind).transpose().map_err(Error::input)?;
+    let kind = args.kind.as_deref().map(known_kind).transpose().map_err(Error::input)?;
     let content = content(args).map_err(Error::input)?;
     if content.trim_ascii().is_empty() {
         return Err(Error::input(format!("the content is empty; {advice}")));
@@ -224,7 +225,7 @@ fn looks_like_file_name(text: &str) -> bool {
     let path = Path::new(text.strip_prefix('@').unwrap_or(text));
     let extension = path.extension().and_then(|it| it.to_str()).unwrap_or_default();
     let is_known =
-        record::known_kind(extension).is_ok() || ["conf", "cfg", "ini", "env"].contains(&extension);
+        known_kind(extension).is_ok() || ["conf", "cfg", "ini", "env"].contains(&extension);
     let is_word = !text.contains(|it: char| it.is_whitespace() || "=:,{<\"".contains(it));
     path.is_file()
         || is_word && (is_known || ["./", "../", "~/"].iter().any(|it| text.starts_with(it)))

@@ -6,13 +6,12 @@ use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::config::ConfigErrors;
 use rollcall_base::host::HostError;
 use rollcall_base::output::WriteError;
+use rollcall_base::process::exit::Exit;
 use rollcall_import::ImportError;
 use rollcall_node::StartError;
 
 use crate::cli::certificates::CertificateError;
 use crate::cli::journal::JournalError;
-#[doc(hidden)]
-pub use rollcall_base::process::exit::Exit;
 
 /// Why the program failed.
 #[derive(Debug, thiserror::Error)]

@@ -5,14 +5,13 @@ use std::ops::Deref;
 use rollcall_base::admin_api::cluster::{
     ClusterView, NodeCounts, NodeSlots, NodeStatus, RaftView, SlotTotals,
 };
+use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::output::Output;
 use rollcall_base::process::release::Release;
 use rollcall_meta_core::centers::split_unreachable_reason;
 
 use crate::cli::client::CommandClient;
 use crate::cli::table::table;
-
-pub use rollcall_base::admin_client::Error as StatusError;
 
 /// The response of `/api/cluster`.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ pub(super) mod tunnel;
 
 use std::net::{Ipv4Addr, TcpListener};
 
-use rollcall_core::gateway::Protocol;
+use rollcall_core::access::Protocol;
 use rollcall_core::limits;
 use rollcall_tests::access::Key;
 use rollcall_tests::addresses::free_port;

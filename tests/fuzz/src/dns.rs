@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use hickory_proto::op::{Message, ResponseCode};
-use rollcall_core::gateway::dns::{DnsClient, DnsOptions, DnsServer};
+use rollcall_core::dns::{DnsClient, DnsOptions, DnsServer};
 use rollcall_core::limits;
 use rollcall_protocol::dns::names::service_name;
 use rollcall_protocol::dns::search::NameMatcher;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use rollcall_core::gateway::answers::MoveCause;
 use rollcall_core::limits;
+use rollcall_core::sdk_answers::MoveCause;
 use rollcall_core::worker::ToCore;
 use rollcall_core::worker::client_move::{ClientMove, Redirect};
 use rollcall_meta_core::balance::{ClientBalancer, SessionLoads};

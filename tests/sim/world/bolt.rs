@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rollcall_cluster::admission::RequestSource;
+use rollcall_core::access::{BoltPrincipals, Principal};
 use rollcall_core::engine::ClientEffect;
-use rollcall_core::gateway::{BoltPrincipals, Principal};
 use rollcall_core::session::{self, ClosedBy, RefusalReason};
 use rollcall_protocol::model::names::{ConnectId, CoreId};
 

@@ -11,13 +11,13 @@ use rollcall_cluster::admission::{AdmissionControl, AdmissionDecision};
 use rollcall_cluster::arrival::PeerArrival;
 use rollcall_cluster::exchange::ToSession;
 use rollcall_cluster::peer_message::PeerPayload;
+use rollcall_core::access::BoltPrincipals;
+use rollcall_core::config_store::ConfigListeners;
 use rollcall_core::engine::{ClientEffect, Engine, FederationEffect};
-use rollcall_core::gateway::BoltPrincipals;
-use rollcall_core::gateway::config_store::ConfigListeners;
-use rollcall_core::gateway::leases::LeaseMessage;
-use rollcall_core::gateway::stored::ListingEffect;
+use rollcall_core::leases::LeaseMessage;
+use rollcall_core::persistent::ListingEffect;
 use rollcall_core::session::Event;
-use rollcall_core::virtual_connections::GatewayTable;
+use rollcall_core::virtual_connections::VirtualConnections;
 use rollcall_core::worker::{
     ChannelInput, ClientBacklog, ClientIo, CoreParts, CoreReport, CoreSample, NodeIo, ProbeEvent,
     SiblingMessage, WorkerEffect,
@@ -68,13 +68,13 @@ impl CoreParts for SimHost<'_> {
         &self.state().admission
     }
 
-    fn table(&self) -> impl Deref<Target = GatewayTable<GatewaySockets>> {
+    fn table(&self) -> impl Deref<Target = VirtualConnections<GatewaySockets>> {
         &self.state().gateway.table
     }
 
     fn update_table<T>(
         &mut self,
-        input: impl FnOnce(&mut GatewayTable<GatewaySockets>, &mut Engine<CoreObserver>) -> T,
+        input: impl FnOnce(&mut VirtualConnections<GatewaySockets>, &mut Engine<CoreObserver>) -> T,
     ) -> T {
         let correction_ms = self.world.clock_correction_ms(self.node);
         let SimCore { gateway, engine, .. } = self.state_mut();

@@ -14,7 +14,7 @@ use rollcall_cluster::link::{PeerSilence, ProtocolRange};
 use rollcall_cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
 use rollcall_cluster::send_queue::SendQueue;
 use rollcall_cluster::slots::{Slot, SlotTable};
-use rollcall_core::gateway::leases::LeaseMessage;
+use rollcall_core::leases::LeaseMessage;
 use rollcall_core::limits;
 use rollcall_core::worker::SiblingMessage;
 use rollcall_protocol::machine::Instant;

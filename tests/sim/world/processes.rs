@@ -13,7 +13,7 @@ use rollcall_cluster::link::Advertised;
 use rollcall_cluster::slots::SlotTable;
 use rollcall_core::engine::{Engine, EngineOptions};
 use rollcall_core::follower::Follower;
-use rollcall_core::gateway::stored::ListingOptions;
+use rollcall_core::persistent::ListingOptions;
 use rollcall_core::session::{self, Session, SessionOptions};
 use rollcall_core::worker::WorkerOptions;
 use rollcall_meta_core::MetaState;

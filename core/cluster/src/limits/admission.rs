@@ -108,14 +108,3 @@ pub const HANDSHAKE_PACE_INTERVAL: Duration = Duration::from_millis(50);
 pub const HANDSHAKE_WAITING_BYTES_MAX: usize = 16 << 10;
 /// The time after which most SDKs give up a connection attempt.
 pub const HANDSHAKE_CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
-
-// Released names.
-#[doc(hidden)]
-pub const TLS_HANDSHAKES_PER_TURN: usize = HANDSHAKES_PER_TURN as usize;
-#[doc(hidden)]
-pub use {
-    CPU_TIME_PER_HANDSHAKE as TLS_OTHER_WORK_PER_HANDSHAKE,
-    HANDSHAKE_PACE_INTERVAL as TLS_HANDSHAKE_PACE_INTERVAL,
-    HANDSHAKE_WAITING_BYTES_MAX as TLS_WAITING_BYTES_MAX,
-    HANDSHAKES_PER_TURN_MAX as TLS_HANDSHAKES_PER_BUSY_TURN_MAX,
-};

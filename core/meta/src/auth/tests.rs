@@ -1,5 +1,6 @@
 //! Tests of keys, their secrets and their passwords.
 
+use rollcall_protocol::sofa::Signer;
 use std::borrow::Cow;
 
 use super::*;

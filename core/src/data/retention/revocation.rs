@@ -6,9 +6,9 @@ use rollcall_cluster::history::Cause;
 use rollcall_protocol::machine::Now;
 use rollcall_protocol::model::publisher::Publisher;
 
+use crate::access::KeyChange;
 use crate::data::ShardWriter;
 use crate::data::topology::Topology;
-use crate::gateway::KeyChange;
 
 /// Repeats a change for the sessions that were lost since. Only the claims of keys are certain to have
 /// ended, and a later one has a later credential.

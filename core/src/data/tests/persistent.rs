@@ -3,7 +3,7 @@
 use rollcall_cluster::history::Cause;
 
 use super::*;
-use crate::gateway::stored::{Author, InstanceChange, InstanceKey, RegisteredInstance};
+use crate::persistent::{Author, InstanceChange, InstanceKey, RegisteredInstance};
 
 #[test]
 fn a_late_removal_spares_the_next_registration_that_a_home_has_published() {

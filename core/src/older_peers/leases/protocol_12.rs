@@ -7,8 +7,8 @@ use bincode::Options;
 use rollcall_protocol::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 
-use crate::gateway::Caller;
-use crate::gateway::leases::{
+use crate::access::Caller;
+use crate::leases::{
     CallId, LeaseContent, LeaseKey, LeaseMessage, LeaseOffer, LeaseReply, LeaseTerms, LeaseWrite,
     OfferOutcome,
 };

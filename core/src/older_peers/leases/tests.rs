@@ -4,8 +4,8 @@ use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeCore, NodeId};
 use rollcall_protocol::refusal::RefusalKind;
 
 use super::*;
-use crate::gateway::leases::LeaseAction;
-use crate::gateway::tests::{guard, key};
+use crate::access::tests::{guard, key};
+use crate::leases::LeaseAction;
 
 const OLD_PROTOCOLS: [u8; 2] = [10, 11];
 const STAMP: u64 = 1_800_000_000_000;

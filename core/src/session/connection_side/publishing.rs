@@ -15,7 +15,7 @@ use super::{ConnectionSide, HomeMessage};
 use crate::limits;
 use crate::session::context::SessionContext;
 use crate::session::core_message::{
-    BatchCall, GatewayOutcome, RequestOrigin, ServiceRefusal, ToHome,
+    BatchCall, RequestOrigin, ServiceRefusal, ToHome, VirtualOutcome,
 };
 use crate::session::refusal::RefusalReason;
 use crate::session::request::{BatchInstance, BatchRequest, RegistrationInfo};
@@ -149,7 +149,7 @@ impl ConnectionSide {
         &mut self,
         context: &mut SessionContext,
         connect_id: ConnectId,
-        outcome: Result<GatewayOutcome, Box<ServiceRefusal>>,
+        outcome: Result<VirtualOutcome, Box<ServiceRefusal>>,
     ) -> ClientResponse {
         match outcome {
             Ok(outcome) => {

@@ -30,6 +30,7 @@ use rollcall_protocol::machine::{Instant, Now, earliest};
 use rollcall_protocol::model::names::{ConnectId, Name};
 use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::support::budget::ConsumerShare;
+use rollcall_protocol::support::shared_body::SharedBody;
 use rollcall_protocol::support::tables::{Seed, SeededMap};
 use slab::Slab;
 
@@ -39,7 +40,6 @@ use crate::session::core_message::BodyVersions;
 
 pub use crate::query::topic::TopicKey;
 pub use frame::{PushContent, PushSuffix};
-pub use rollcall_protocol::support::shared_body::SharedBody;
 pub use subscriber::SubscriberState;
 
 pub(super) use group::SubscriberGroup;

@@ -9,7 +9,7 @@ use rollcall_protocol::model::version::DatumVersion;
 
 use super::connections::{ClientConnection, ConnectionTable};
 use super::pushes::{PushScheduler, SubscriberGroup, SubscriberState};
-use crate::gateway;
+use crate::access;
 use crate::query::topic::{self, TopicKey};
 use crate::query::{
     Acknowledgement, ClientInfo, ConfiguratorRow, ConnectionRow, CoreCounts, PageBuilder,
@@ -21,7 +21,7 @@ use crate::query::{
 #[derive(Clone, Debug, Default)]
 pub struct TransportInfo {
     /// The protocol of a gateway connection.
-    pub protocol: Option<gateway::Protocol>,
+    pub protocol: Option<access::Protocol>,
     /// The bytes in both directions.
     pub traffic: ClientTraffic,
     /// When data was last received, in Unix milliseconds, if the transport records that.
@@ -162,7 +162,7 @@ impl ConnectionQueries<'_> {
     ) -> ResultPage<SubscribedRow> {
         let is_dns = |connection| {
             let id = self.connections.get(connection).connect_id;
-            transport_info(id).protocol == Some(gateway::Protocol::Dns)
+            transport_info(id).protocol == Some(access::Protocol::Dns)
         };
         let (start, _) = after.position();
         let mut page = PageBuilder::default();
@@ -213,7 +213,7 @@ impl ConnectionQueries<'_> {
         let TransportInfo { protocol, traffic, last_received_ms, client_info } =
             transport_info(connection.connect_id);
         let protocol = match (protocol, connection.framing.map(|it| it.protocol)) {
-            (Some(it @ (gateway::Protocol::V1 | gateway::Protocol::Dns)), _) => it.as_str(),
+            (Some(it @ (access::Protocol::V1 | access::Protocol::Dns)), _) => it.as_str(),
             _ if connection.connect_id.is_gateway() => "nacos",
             (_, None) => "unknown",
             (_, Some(Protocol::V1)) => "bolt1",

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
 
 use super::connections::ClientConnection;
-use crate::gateway::Revocation;
+use crate::access::Revocation;
 use crate::limits;
 use crate::session::event::Effect;
 

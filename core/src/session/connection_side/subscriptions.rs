@@ -15,7 +15,7 @@ use super::connections::{ClientConnection, ConnectionTable};
 use super::index::ConnectionIndex;
 use super::pushes::{GroupKey, JoinOutcome, PushAction, PushScheduler, SubscriberState};
 use super::revoked::LostRegistration;
-use crate::gateway::Revocation;
+use crate::access::Revocation;
 use crate::limits;
 use crate::query::topic::{Projection, TopicKey};
 use crate::session::core_message::ServiceRefusal;

@@ -14,7 +14,7 @@ use super::ServiceHandler;
 use super::registrations::{InstanceRole, PendingResponse, ProposedBatch};
 use crate::limits;
 use crate::session::core_message::{
-    BatchCall, CountChange, GatewayOutcome, RequestOrigin, ServiceRefusal, ToSocket,
+    BatchCall, CountChange, RequestOrigin, ServiceRefusal, ToSocket, VirtualOutcome,
 };
 use crate::session::refusal::RefusalReason;
 
@@ -90,7 +90,7 @@ impl ServiceHandler<'_> {
             BatchVerdict::Unsupported if batch.is_repeated => {
                 return self.record_batch(batch, Recording::Undecided);
             }
-            BatchVerdict::Unsupported => Ok(GatewayOutcome::BatchUnsupported),
+            BatchVerdict::Unsupported => Ok(VirtualOutcome::BatchUnsupported),
             BatchVerdict::Refused(limit) => Err(limit.into()),
         };
         registrations.release_room(&batch);
@@ -227,7 +227,7 @@ impl ServiceHandler<'_> {
                 connect_id.core,
                 ToSocket::PublishersCounted { connect_id, change },
             );
-            let outcome = batch.failure.map_or(Ok(GatewayOutcome::BatchStored), Err);
+            let outcome = batch.failure.map_or(Ok(VirtualOutcome::BatchStored), Err);
             self.answer_batch(batch.origin, batch.service, outcome);
         }
     }
@@ -236,7 +236,7 @@ impl ServiceHandler<'_> {
         &mut self,
         origin: RequestOrigin,
         service: DataInfoId,
-        outcome: Result<GatewayOutcome, RefusalReason>,
+        outcome: Result<VirtualOutcome, RefusalReason>,
     ) {
         self.context.options.writes.on_write();
         let outcome = outcome.map_err(|refusal| Box::new(ServiceRefusal::new(service, refusal)));

@@ -12,8 +12,8 @@ use rollcall_protocol::model::names::{DataInfoId, RegisterId};
 use rollcall_protocol::model::publisher::{Publisher, Publishers};
 use rollcall_protocol::model::version::DatumVersion;
 
+use crate::access::{Guard, Principal};
 use crate::data::Data;
-use crate::gateway::{Guard, Principal};
 use crate::limits;
 use crate::session::context::SessionContext;
 use crate::session::event::Effect;

@@ -10,9 +10,9 @@ use rollcall_protocol::model::publisher::{Precedence, Publisher};
 
 use super::ServiceHandler;
 use super::registrations::{PendingResponse, ResponseKind};
-use crate::gateway::Revocation;
+use crate::access::Revocation;
 use crate::session::core_message::{
-    ClosedBy, CountChange, GatewayOutcome, RequestOrigin, ServiceRefusal, ToSocket,
+    ClosedBy, CountChange, RequestOrigin, ServiceRefusal, ToSocket, VirtualOutcome,
 };
 
 impl ServiceHandler<'_> {
@@ -129,7 +129,7 @@ impl ServiceHandler<'_> {
         let message = match kind {
             ResponseKind::BatchPart => return self.on_part_answered(origin, outcome),
             ResponseKind::LeaseEndedAtOwner if outcome.is_ok() => {
-                ToSocket::Answered { origin, outcome: Ok(GatewayOutcome::LeaseEndedAtOwner) }
+                ToSocket::Answered { origin, outcome: Ok(VirtualOutcome::LeaseEndedAtOwner) }
             }
             ResponseKind::Single | ResponseKind::LeaseEndedAtOwner => {
                 ToSocket::Registered { origin, register_id, version, outcome }

@@ -27,7 +27,7 @@ use rollcall_protocol::support::tables::Seed;
 
 use super::node::{ZONE, registration_info, request_event, service};
 use crate::limits;
-use crate::session::core_message::GatewayOutcome;
+use crate::session::core_message::VirtualOutcome;
 use crate::session::request::ClientRequest;
 use crate::session::response::ClientResponse;
 use crate::session::{Effect, Event, RefusalReason, Session, SessionIdentity};
@@ -47,7 +47,7 @@ struct ClusterFixture {
     /// The version in the latest response that was no refusal.
     answered: Option<i64>,
     /// The responses to batches, and all refusals.
-    outcomes: Vec<Result<GatewayOutcome, RefusalReason>>,
+    outcomes: Vec<Result<VirtualOutcome, RefusalReason>>,
     row: SlotRow,
     epoch: TableVersion,
     incarnation: Incarnation,

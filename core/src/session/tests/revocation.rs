@@ -9,8 +9,8 @@ use rollcall_meta_core::auth::ANONYMOUS;
 use rollcall_protocol::model::names::{ConnectId, RegisterId, RegistrationOwner};
 
 use super::node::{TestSessionNode, ZONE};
-use crate::gateway::tests::{caller, guard, key};
-use crate::gateway::{BoltPrincipals, Guard, KeyChange, Revocation};
+use crate::access::tests::{caller, guard, key};
+use crate::access::{BoltPrincipals, Guard, KeyChange, Revocation};
 use crate::session::{ClosedBy, Event};
 
 /// Keys in which `a` may publish and subscribe to these services.

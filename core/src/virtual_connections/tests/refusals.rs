@@ -241,7 +241,7 @@ fn a_subscriber_goes_from_the_old_instances_to_the_new_ones_in_one_push() {
 #[test]
 fn instances_move_to_another_generation_of_their_key_only_with_an_accepted_call() {
     let send = |node: &mut Node, id, generation, batch: Batch<'_>| {
-        let (caller, list) = (crate::gateway::tests::caller("k", generation), read("a"));
+        let (caller, list) = (crate::access::tests::caller("k", generation), read("a"));
         let grant = Guard::default().authorize(&caller, Permission::Publish, list.service());
         let instances = Vec::from_iter(batch.iter().map(sized));
         node.table.set_instances(id, &grant.unwrap(), &instances, "set");

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use rollcall_meta_core::auth::Proof;
 
 use super::*;
-use crate::gateway::Principal;
-use crate::gateway::tests::{guard, key, service};
+use crate::access::Principal;
+use crate::access::tests::{guard, key, service};
 
 fn keys(services: &[&str]) -> Guard {
     guard(&[("k", key(services, &[], 1))])
@@ -22,7 +22,7 @@ fn denied_client(node: &mut Node, caller: &Caller) -> ConnectId {
 fn denied_clients_reconnect_at_a_limited_rate_once_they_have_the_permission() {
     let mut node = Node::new();
     for _ in 0..=limits::RECONNECTS_PER_SWEEP_MAX {
-        denied_client(&mut node, &crate::gateway::tests::caller("k", 1));
+        denied_client(&mut node, &crate::access::tests::caller("k", 1));
     }
     node.table.set_guard(keys(&["b"]));
     assert!(node.run(1_500).is_empty());

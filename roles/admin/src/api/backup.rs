@@ -14,7 +14,7 @@ use rollcall_base::admin_api::backup::{
 };
 use rollcall_base::admin_api::envelope::Envelope;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult};
-use rollcall_core::gateway::Protocol;
+use rollcall_core::access::Protocol;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::{AccessKey, AccessRole, AdminRole, closed, public_value};

@@ -16,7 +16,7 @@ use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
 use rollcall_base::http::json_stream::JsonStream;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_core::gateway::Protocol;
+use rollcall_core::access::Protocol;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::{

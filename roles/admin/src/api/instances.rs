@@ -7,7 +7,7 @@ use rollcall_base::admin_api::instances::{Failover, FailoverList, InstanceOverri
 use rollcall_base::http::instances::{instances_response, parse_override_change};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, ChangedService};
-use rollcall_core::gateway::{Caller, Protocol};
+use rollcall_core::access::{Caller, Protocol};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::AdminRole;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use rollcall_base::http::params::canonical;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::gateway::stored::Author;
+use rollcall_core::persistent::Author;
 use rollcall_core::query::{
     ConnectionRow, PageCursor, PublisherRow, Query, Selection, SubscriberRow,
 };

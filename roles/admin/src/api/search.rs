@@ -12,7 +12,7 @@ use rollcall_base::admin_api::services::{
     ClientList, ConnectedClient, RegistrationList, ServiceList,
 };
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_core::gateway::stored::Author;
+use rollcall_core::persistent::Author;
 use rollcall_core::query::ConnectionRow;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::cluster::NodeRecord;

@@ -10,7 +10,7 @@ use rollcall_base::config::MaskedString;
 use rollcall_base::http::access::{AccessPolicy, bearer, is_operator_certificate};
 use rollcall_base::http::browser::is_from_browser;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::gateway::{GuessTarget, SecretKind};
+use rollcall_core::access::{GuessTarget, SecretKind};
 use rollcall_io::clock::Clock;
 use rollcall_io::http::{OverTls, Preparation, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;

@@ -7,7 +7,7 @@ use rollcall_base::auth::node_guard::PasswordDelay;
 use rollcall_base::config::MaskedString;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_cluster::link::Secret;
-use rollcall_core::gateway::{GuessTarget, SecretKind};
+use rollcall_core::access::{GuessTarget, SecretKind};
 use rollcall_meta_core::auth::{AccessKey, PasswordClaim, derive_secret};
 
 use crate::node::AdminNode;

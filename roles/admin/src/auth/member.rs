@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::gateway::Principal;
+use rollcall_core::access::Principal;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{ANONYMOUS, EffectiveKey, Permission};
 use rollcall_protocol::model::names::DataInfoId;

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_base::admin_api::config_store::{GrayStatus, GraySummary};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
+use rollcall_meta_core::config_store::address_list;
 use rollcall_meta_core::config_store::{
     BETA, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, GrayChange, GrayRule,
     KeptAttributes, PERCENTAGE, Percent, VersionQuery, VersionSummary,
@@ -18,9 +20,6 @@ use crate::node::AdminNode;
 use crate::operations::config_checks::warnings;
 use crate::operations::settings;
 use crate::queries::survey::listeners::cluster_listeners;
-
-pub use rollcall_base::admin_api::config_store::{GrayStatus, GraySummary};
-pub use rollcall_meta_core::config_store::address_list;
 
 /// How the error for a gray version that does not exist begins.
 pub const NO_SUCH_GRAY: &str = "no gray version";

@@ -7,6 +7,7 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_meta_core::MetaState;
@@ -20,8 +21,6 @@ use crate::auth::config_store_rights::ConfigRights;
 use crate::node::{AdminNode, check_supported};
 use crate::operations::{namespace_reuse, settings};
 use writer::ImportWriter;
-
-pub use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
 
 /// A batch that the caller may write, compared with the store.
 pub(crate) struct CheckedImport {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 pub(crate) use rollcall_base::config_store::kind::KINDS;
 use rollcall_base::config_store::kind::inferred_kind;
-pub use rollcall_base::config_store::kind::known_kind;
 use rollcall_meta_core::config_store::{
     Approval, ConfigAttributes, ConfigEntry, ConfigKey, GrayRule, Percent, Review,
 };

@@ -20,7 +20,7 @@ use rollcall_base::config::password_text::check_password;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::ApiError;
 use rollcall_cluster::link::Secret;
-use rollcall_core::gateway::stored::WriteStep;
+use rollcall_core::persistent::WriteStep;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{NacosPermission, PasswordHash, RolePermissions, password_salt};

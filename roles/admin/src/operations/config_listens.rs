@@ -1,6 +1,6 @@
 //! The listeners of config entries on all session nodes, for the Nacos API.
 
-use rollcall_core::gateway::config_store::{ListenSelection, ListenStatus};
+use rollcall_core::config_store::{ListenSelection, ListenStatus};
 use rollcall_protocol::refusal::Refusal;
 
 use crate::node::AdminNode;

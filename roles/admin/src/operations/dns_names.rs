@@ -8,7 +8,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use rollcall_core::gateway::Guard;
+use rollcall_core::access::Guard;
 use rollcall_core::limits;
 use rollcall_core::query::{DataInfoIdRow, DatumRow, Query};
 use rollcall_io::executor::rt;

@@ -4,8 +4,8 @@
 
 use std::convert::Infallible;
 
-use rollcall_core::gateway::Caller;
-use rollcall_core::gateway::stored::WriteStep;
+use rollcall_core::access::Caller;
+use rollcall_core::persistent::WriteStep;
 use rollcall_meta_core::auth::{AdminRole, EffectiveKey};
 use rollcall_meta_core::cluster_settings::deleted_namespaces::DeletedNamespaces;
 use rollcall_meta_core::config_store::{

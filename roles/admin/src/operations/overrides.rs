@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use rollcall_cluster::history::Cause;
-use rollcall_core::gateway::{Caller, Principal, Protocol};
+use rollcall_core::access::{Caller, Principal, Protocol};
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::auth::AccessKey;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use rollcall_base::admin_api::services::CatalogEntry;
 use rollcall_base::admin_client::AdminClient;
-use rollcall_core::gateway::check_service;
+use rollcall_core::access::check_service;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_io::log_limit::LogLimiter;

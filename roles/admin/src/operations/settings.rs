@@ -4,8 +4,8 @@
 //! that it is based on, so it proves its own decision. Any other outcome needs a Raft barrier.
 
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::gateway::stored::{StoredWriter, WriteStep};
 use rollcall_core::limits;
+use rollcall_core::persistent::{StoredWriter, WriteStep};
 use rollcall_io::executor::rt;
 use rollcall_meta_core::{MetaCommand, MetaRefusal, MetaState};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use rollcall_cluster::stats::Stats;
-use rollcall_core::gateway::cut_offs::ClientAccess;
+use rollcall_core::access::cut_offs::ClientAccess;
 use rollcall_core::limits;
 use rollcall_core::query::{
     ConfiguratorRow, ConnectionRow, CoreCounts, DataInfoIdRow, DatumRow, FailoverRow, PageCursor,

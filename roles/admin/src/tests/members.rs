@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rollcall_cluster::history::HistoryFilter;
 use rollcall_cluster::link::Secret;
-use rollcall_core::gateway::{Caller, Guard, Principal, Protocol};
+use rollcall_core::access::{Caller, Guard, Principal, Protocol};
 use rollcall_core::query::{DatumRow, RegistrationRow};
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AccessKeys, AdminRole, Pattern, Permission};
 use rollcall_meta_core::config_store::{

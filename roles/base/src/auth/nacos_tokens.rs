@@ -1,7 +1,7 @@
 //! Verifies the JSON Web Tokens that Nacos issued to imported users.
 
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation};
-use rollcall_core::gateway::Principal;
+use rollcall_core::access::Principal;
 use rollcall_core::limits;
 use rollcall_meta_core::auth::{AccessKeys, Proof};
 use serde::Deserialize;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rollcall_cluster::link::Secret;
-use rollcall_core::gateway::{
+use rollcall_core::access::{
     Attempt, ConnectionIdentity, Credential, EstablishedKeys, Guard, Principal, Protocol,
     RefusalLimiter, Throttle, Verdict,
 };

@@ -16,7 +16,7 @@ use std::time::Duration;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, FORWARDED, HOST, HeaderName, HeaderValue};
 use rollcall_cluster::link::Secret;
-use rollcall_core::gateway::{Attempt, GuessTarget, SecretKind, Verdict};
+use rollcall_core::access::{Attempt, GuessTarget, SecretKind, Verdict};
 use rollcall_io::http::RequestHead;
 use rollcall_io::tls::PeerCertificate;
 use rollcall_meta_core::MetaState;

@@ -9,10 +9,6 @@ use serde::Deserialize;
 use super::reply;
 use crate::admin_api::instances::InstanceList;
 
-// The old path of an internal type.
-#[doc(hidden)]
-pub use crate::admin_api::instances::InstanceJson;
-
 /// The JSON body of a change. An omitted field keeps its value, so a misspelled one is refused.
 #[derive(Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]

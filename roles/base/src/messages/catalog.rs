@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use rollcall_core::gateway::{Caller, Guard};
+use rollcall_core::access::{Caller, Guard};
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::Visibility;
 use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use rollcall_cluster::history::HistoryFilter;
-use rollcall_core::gateway::Caller;
-use rollcall_core::gateway::config_store::{ConfigOutcome, ListenSelection, ListenStatus};
-use rollcall_core::gateway::probes::ClusterPorts;
-use rollcall_core::gateway::stored::StoredChange;
+use rollcall_core::access::Caller;
+use rollcall_core::config_store::{ConfigOutcome, ListenSelection, ListenStatus};
+use rollcall_core::persistent::StoredChange;
+use rollcall_core::persistent::probes::ClusterPorts;
 use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigEntry, ConfigKey, ConfigVersion, KeptAttributes, VersionPage, VersionQuery,
 };

@@ -1,6 +1,6 @@
 //! The requests of Nacos tools about users, roles and permissions, and who may send them.
 
-use rollcall_core::gateway::{Caller, Guard};
+use rollcall_core::access::{Caller, Guard};
 use rollcall_meta_core::auth::AdminRole;
 use rollcall_protocol::nacos::tools::NacosPage;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};

@@ -1,7 +1,7 @@
 //! Logs one audit line for each config entry that a request changes, whatever its port.
 
 use rollcall_admin::{ProposalError, ProposalOutcome};
-use rollcall_core::gateway::config_store::size_warning;
+use rollcall_core::config_store::size_warning;
 use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigStore, ConfigWrite, DraftChange, GrayChange,
 };

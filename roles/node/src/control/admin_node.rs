@@ -13,6 +13,7 @@ use rollcall_admin::{
 };
 use rollcall_base::data::history::HistoryStore;
 use rollcall_base::messages::ToControl;
+use rollcall_cluster::link::Roles;
 use rollcall_cluster::pressure::NodePressure;
 use rollcall_cluster::slots::{NodeState, Slot, SlotRow, SlotTable, TableChange};
 use rollcall_core::limits;
@@ -272,7 +273,7 @@ pub(crate) fn initial_facts(
         cores,
         phase: NodePhase::Starting,
         preference: DiscoveryPreference::default(),
-        roles: if config.cluster.is_enabled() { config.node.roles } else { admin::Roles::ALL },
+        roles: if config.cluster.is_enabled() { config.node.roles } else { Roles::ALL },
         data_center: config.node.data_center.clone(),
         cluster_id: Default::default(),
         zone: config.node.zone.clone(),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use rollcall_cluster::link::Advertised;
-use rollcall_core::gateway::probes::{ClusterPorts, NodePorts};
 use rollcall_core::limits;
+use rollcall_core::persistent::probes::{ClusterPorts, NodePorts};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::host::interfaces;

@@ -6,8 +6,8 @@ use rollcall_admin::operations::audit::audit_change;
 use rollcall_admin::operations::config_checks::{warnings, with_base};
 use rollcall_admin::{AdminNode, ProposalError, ProposalOutcome};
 use rollcall_base::messages::ClientConfigWrite;
-use rollcall_core::gateway::Caller;
-use rollcall_core::gateway::config_store::ConfigOutcome;
+use rollcall_core::access::Caller;
+use rollcall_core::config_store::ConfigOutcome;
 use rollcall_meta_core::MetaRefusal;
 use rollcall_meta_core::auth::closed::is_closed;
 use rollcall_meta_core::config_store::{

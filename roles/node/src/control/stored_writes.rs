@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell, RefMut};
 use rollcall_admin::operations::audit::audit_change;
 use rollcall_admin::operations::{overrides, settings};
 use rollcall_base::messages::StoreRequest;
-use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter};
+use rollcall_core::persistent::{Author, StoredChange, StoredWrite, StoredWriter};
 use rollcall_meta_core::auth::Proof;
 use rollcall_meta_core::auth::closed::is_closed;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};

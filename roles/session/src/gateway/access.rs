@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use hyper::{Method, StatusCode};
 use rollcall_base::auth::node_guard::NodeGuard;
-use rollcall_core::gateway::{Caller, Grant, Protocol};
+use rollcall_core::access::{Caller, Grant, Protocol};
 use rollcall_io::http::RequestHead;
 use rollcall_meta_core::auth::Permission;
 use rollcall_protocol::model::names::{DataInfoId, OwnerTag};

@@ -14,10 +14,10 @@ use std::sync::Arc;
 use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::messages::ClientConfigWrite;
 use rollcall_base::messages::control::{ListConfigListens, WriteConfig};
-use rollcall_core::gateway::config_store::{
+use rollcall_core::access::{Caller, ConfigGrant};
+use rollcall_core::config_store::{
     self, ChosenVersion, ConfigOutcome, ConfigSearch, ListenSelection, ListenStatus,
 };
-use rollcall_core::gateway::{Caller, ConfigGrant};
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;

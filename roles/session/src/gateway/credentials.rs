@@ -6,7 +6,7 @@ use std::sync::Arc;
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use rollcall_base::http::access::{bearer, is_operator_certificate};
 use rollcall_base::http::browser::may_be_from_page;
-use rollcall_core::gateway::{Caller, Credential, Principal, Protocol};
+use rollcall_core::access::{Caller, Credential, Principal, Protocol};
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::{Preparation, RequestHead};

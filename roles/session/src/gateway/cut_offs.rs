@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use rollcall_core::gateway::config_store::ListenerId;
-use rollcall_core::gateway::cut_offs::{ClientAccess, key_names};
-use rollcall_core::gateway::{Guard, Principal};
+use rollcall_core::access::cut_offs::{ClientAccess, key_names};
+use rollcall_core::access::{Guard, Principal};
+use rollcall_core::config_store::ListenerId;
 use rollcall_protocol::model::names::{ConnectId, Name};
 
 use super::{Gateway, GrpcClient};

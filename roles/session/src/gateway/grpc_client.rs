@@ -6,9 +6,10 @@ use std::rc::Rc;
 
 use rollcall_base::config::redaction::redact_echo;
 use rollcall_cluster::admission::connections::AppPermit;
-use rollcall_core::gateway::{ConnectionIdentity, Protocol, answers};
+use rollcall_core::access::{ConnectionIdentity, Protocol};
 use rollcall_core::limits;
 use rollcall_core::query::ClientInfo;
+use rollcall_core::sdk_answers;
 use rollcall_core::virtual_connections::{CallResult, Reply};
 use rollcall_io::grpc::GrpcSendQueue;
 use rollcall_meta_core::config_store::GrayClient;
@@ -113,7 +114,8 @@ impl GrpcStream {
                 .outbox
                 .respond(self.number, response.encode(&self.request_id, self.client.sdk.get())),
             Err(refusal) => {
-                let failure = answers::refused(self.client.sdk.get(), self.call_type, refusal.kind);
+                let failure =
+                    sdk_answers::refused(self.client.sdk.get(), self.call_type, refusal.kind);
                 self.fail(gateway, failure, &refusal);
             }
         }
@@ -130,7 +132,7 @@ impl GrpcStream {
     /// Fails a call that is malformed or of an unsupported type.
     pub(crate) fn fail_undecoded(self, gateway: &Gateway, error: NacosRequestError) {
         let NacosRequestError::UnknownType(request_type) = &error else {
-            let failure = answers::undecodable(self.client.sdk.get(), &error);
+            let failure = sdk_answers::undecodable(self.client.sdk.get(), &error);
             return self.fail(gateway, failure, &error.into());
         };
         let message = redact_echo(&error.to_string());

@@ -2,7 +2,7 @@
 
 use rollcall_base::messages::control::SearchHistory;
 use rollcall_cluster::history::HistoryFilter;
-use rollcall_core::gateway::Grant;
+use rollcall_core::access::Grant;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Gateway;

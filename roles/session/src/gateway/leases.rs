@@ -1,7 +1,7 @@
 //! The leases of the HTTP front ends.
 
-use rollcall_core::gateway::Caller;
-use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
+use rollcall_core::access::Caller;
+use rollcall_core::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::virtual_connections::Reply;
 use rollcall_protocol::refusal::Refusal;
 

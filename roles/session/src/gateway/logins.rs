@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_base::messages::ToControl;
-use rollcall_core::gateway::{Credential, Guard, KeyChange, Principal};
+use rollcall_core::access::{Credential, Guard, KeyChange, Principal};
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_meta_core::auth::{AccessKeys, LoginLink};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_channel::oneshot;
 use rollcall_cluster::admission::connections::{Admission, ConnectionlessPermit};
-use rollcall_core::virtual_connections::{GatewayHost, ListUpdate};
+use rollcall_core::virtual_connections::{ListUpdate, TableHost};
 use rollcall_io::http::{HttpRequest, ViaProxy};
 use rollcall_io::sockets::datagrams::ConnectedUdpSocket;
 use rollcall_protocol::model::names::ConnectId;
@@ -95,7 +95,7 @@ impl Outlets {
     }
 }
 
-impl GatewayHost for Outlets {
+impl TableHost for Outlets {
     type Call = Call;
     type Permit = ConnectionlessPermit;
 

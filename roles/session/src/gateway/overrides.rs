@@ -3,7 +3,7 @@
 
 use rollcall_base::messages::OverrideRequest;
 use rollcall_base::messages::control::{ChangeOverride, ListInstances};
-use rollcall_core::gateway::{Caller, Grant, Protocol};
+use rollcall_core::access::{Caller, Grant, Protocol};
 use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::overrides::{EffectiveInstance, OverrideChange};
 use rollcall_protocol::instance_text::InstanceAddress;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use futures_channel::oneshot;
-use rollcall_core::gateway::FairQueue;
+use rollcall_core::access::FairQueue;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};

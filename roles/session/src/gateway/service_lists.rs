@@ -10,7 +10,7 @@ use futures_channel::oneshot;
 use rollcall_base::messages::GroupNames;
 use rollcall_base::messages::catalog::{CatalogBody, CatalogQuery, CatalogRequest, ToolError};
 use rollcall_base::messages::control::{AskCatalog, ListServices, ResolveNames};
-use rollcall_core::gateway::{Caller, Principal, Protocol, check_service};
+use rollcall_core::access::{Caller, Principal, Protocol, check_service};
 use rollcall_core::limits;
 use rollcall_core::session::WriteEpoch;
 use rollcall_io::clock::Clock;

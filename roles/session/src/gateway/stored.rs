@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use rollcall_base::messages::control::FindClusterPorts;
-use rollcall_core::gateway::probes::{ProbeNetworks, ProbePolicy, SkipReason};
-use rollcall_core::gateway::stored::{ListingEffect, Probe};
 use rollcall_core::limits;
+use rollcall_core::persistent::probes::{ProbeNetworks, ProbePolicy, SkipReason};
+use rollcall_core::persistent::{ListingEffect, Probe};
 use rollcall_core::worker::ProbeEvent;
 use rollcall_io::executor::rt;
 use rollcall_io::log_limit::LogLimiter;

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use rollcall_core::gateway::Grant;
+use rollcall_core::access::Grant;
 use rollcall_core::virtual_connections::ClientKind;
 use rollcall_protocol::model::closing::SocketEndedBy;
 use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};

@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_base::http::reply;
-use rollcall_core::gateway::Caller;
-use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
+use rollcall_core::access::Caller;
+use rollcall_core::leases::{LeaseReply, LeaseRequest};
 use rollcall_io::http::HttpResponse;
 use rollcall_protocol::model::names::DataInfoId;
 use serde_json::json;

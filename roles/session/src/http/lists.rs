@@ -11,7 +11,7 @@ use hyper::header::{
 };
 use hyper::{HeaderMap, StatusCode};
 use rollcall_base::http::reply;
-use rollcall_core::gateway::Grant;
+use rollcall_core::access::Grant;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;

@@ -1,7 +1,7 @@
 //! Maps the instance and override routes of the `/v1` API onto the gateway.
 
 use rollcall_base::http::instances::{instances_response, parse_override_change};
-use rollcall_core::gateway::Grant;
+use rollcall_core::access::Grant;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::overrides::OverrideChange;
 use rollcall_protocol::instance_text::InstanceAddress;

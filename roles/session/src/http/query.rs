@@ -6,7 +6,7 @@ use hyper::HeaderMap;
 use hyper::header::HeaderName;
 use rollcall_base::config::redaction::redact_echo;
 use rollcall_base::http::scope;
-use rollcall_core::gateway::check_name;
+use rollcall_core::access::check_name;
 use rollcall_protocol::http::{ParameterError, Parameters, entity_tags};
 use rollcall_protocol::model::names::{DEFAULT_GROUP, DataInfoId};
 use rollcall_protocol::nacos::Form;

@@ -1,7 +1,7 @@
 //! The paths of the `/v1` API, and the methods that each allows.
 
 use hyper::Method;
-use rollcall_core::gateway::check_name;
+use rollcall_core::access::check_name;
 use rollcall_protocol::http::parameters::decode_segment;
 use rollcall_protocol::instance_text::InstanceAddress;
 

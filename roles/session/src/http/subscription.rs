@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use bytes::Bytes;
-use rollcall_core::gateway::Grant;
+use rollcall_core::access::Grant;
 use rollcall_core::virtual_connections::ClientKind;
 use rollcall_io::http::Sink;
 use rollcall_protocol::model::traffic::ClientTraffic;

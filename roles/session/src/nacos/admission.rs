@@ -6,8 +6,9 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use rollcall_cluster::admission::{OVERLOADED, RequestSource, RequestTraits, WorkClass};
-use rollcall_core::gateway::{Protocol, answers};
+use rollcall_core::access::Protocol;
 use rollcall_core::limits;
+use rollcall_core::sdk_answers;
 use rollcall_protocol::nacos::GrpcMessage;
 use rollcall_protocol::nacos::failure::{CallType, Failure};
 use rollcall_protocol::nacos::preview::CallPreview;
@@ -53,7 +54,7 @@ impl Nacos {
             source: RequestSource::Connection(client.id()),
             class,
             is_deregistration: preview.is_deregistration(),
-            is_refusable: answers::may_shed(client.sdk.get(), preview.call_type),
+            is_refusable: sdk_answers::may_shed(client.sdk.get(), preview.call_type),
             // The gRPC server limits the memory of longer messages, which arrive in pieces.
             bytes: message.len().min(limits::GRPC_WINDOW_BYTES as usize),
         };
@@ -77,7 +78,8 @@ impl Nacos {
     }
 
     pub(crate) fn shed_call(&self, call: &HeldCall) {
-        let failure = answers::refused(call.client.sdk.get(), call.call_type, RefusalKind::Busy);
+        let failure =
+            sdk_answers::refused(call.client.sdk.get(), call.call_type, RefusalKind::Busy);
         let response = if call.may_have_request_id {
             let (_, request_id) = NacosCall::identify(&call.message);
             failure.encode(call.call_type, &request_id, OVERLOADED)

@@ -21,7 +21,7 @@ use std::rc::Rc;
 use rollcall_base::config_store::archive::ExportFormat;
 use rollcall_base::http::reply;
 use rollcall_base::messages::control::CheckReadiness;
-use rollcall_core::gateway::config_store::unsupported;
+use rollcall_core::config_store::unsupported;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_protocol::refusal::Refusal;

@@ -4,7 +4,8 @@ use std::rc::Rc;
 use std::task::{Context, Waker};
 
 use rollcall_base::config::redaction::redact;
-use rollcall_core::gateway::{Caller, answers};
+use rollcall_core::access::Caller;
+use rollcall_core::sdk_answers;
 use rollcall_io::executor::rt;
 use rollcall_protocol::nacos::Instance;
 use rollcall_protocol::nacos::credentials::PresentedCredentials;
@@ -54,7 +55,7 @@ impl Nacos {
                 return nacos.dispatch_call(stream, &credentials, request);
             }
             let reason = "connection is unregistered: it has no stream with an accepted setup request; a proxy must keep the calls of a client on one connection";
-            let failure = answers::without_stream(stream.call_type);
+            let failure = sdk_answers::without_stream(stream.call_type);
             stream.fail(&nacos.gateway, failure, &Refusal::new(RefusalKind::Malformed, reason));
         });
     }

@@ -1,8 +1,8 @@
 //! The requests that the areas of the Nacos HTTP API handle.
 
 use hyper::HeaderMap;
-use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Grant};
+use rollcall_core::access::{Caller, Grant};
+use rollcall_core::persistent::StoredChange;
 use rollcall_io::http::{HttpRequest, HttpResponse};
 use rollcall_meta_core::auth::Permission;
 use rollcall_protocol::nacos::{Form, NacosService};

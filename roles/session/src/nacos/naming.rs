@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use rollcall_base::http::{powershell, reply};
-use rollcall_core::gateway::{Caller, Grant};
+use rollcall_core::access::{Caller, Grant};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::{AdminRole, Permission};
 use rollcall_meta_core::{MetaState, nacos_switches};

@@ -1,7 +1,7 @@
 //! Routes a request of the Nacos HTTP API to its area, and renders a refusal.
 
 use hyper::StatusCode;
-use rollcall_core::gateway::{Caller, Protocol};
+use rollcall_core::access::{Caller, Protocol};
 use rollcall_io::http::{HttpRequest, HttpResponse};
 use rollcall_protocol::nacos::{Form, unsupported};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};

@@ -2,7 +2,7 @@
 //! no call is served before that request has passed the application's limit.
 
 use rollcall_cluster::admission::RequestSource;
-use rollcall_core::gateway::Protocol;
+use rollcall_core::access::Protocol;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;

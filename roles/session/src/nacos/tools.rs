@@ -18,7 +18,7 @@ use std::sync::Arc;
 use hyper::StatusCode;
 use hyper::header::AUTHORIZATION;
 use rollcall_base::messages::catalog::{CatalogBody, CatalogQuery, MemberSelection, ToolError};
-use rollcall_core::gateway::Protocol;
+use rollcall_core::access::Protocol;
 use rollcall_core::worker::ClusterTopology;
 use rollcall_io::http::HttpResponse;
 use rollcall_protocol::nacos::tools::services::checkers;

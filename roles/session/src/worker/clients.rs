@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use rollcall_base::messages::MeshMessage;
 use rollcall_cluster::admission::AdmissionDecision;
+use rollcall_core::access::BoltPrincipals;
 use rollcall_core::engine::ClientEffect;
-use rollcall_core::gateway::BoltPrincipals;
 use rollcall_core::limits;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ClientResponse;

@@ -9,8 +9,8 @@ use std::time::Duration;
 use rollcall_base::log::change_trace::ChangeTracer;
 use rollcall_base::messages::ToControl;
 use rollcall_cluster::admission::AdmissionControl;
+use rollcall_core::config_store::ConfigListeners;
 use rollcall_core::engine::{Engine, FederationEffect};
-use rollcall_core::gateway::config_store::ConfigListeners;
 use rollcall_core::worker::{CoreParts, NodeLabels, WorkerEffect};
 use rollcall_protocol::nacos::response;
 

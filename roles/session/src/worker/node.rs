@@ -4,7 +4,7 @@ use rollcall_base::log::change_trace::ChangeTracer;
 use rollcall_base::messages::{MeshMessage, ToControl};
 use rollcall_cluster::arrival::PeerArrival;
 use rollcall_core::engine::Engine;
-use rollcall_core::gateway::leases::LeaseMessage;
+use rollcall_core::leases::LeaseMessage;
 use rollcall_core::worker::{
     ChannelInput, CoreReport, CoreSample, NodeIo, ProbeEvent, SiblingMessage,
 };

@@ -1,8 +1,8 @@
 //! Answers admin queries on a data core, from its engine and its front ends.
 
 use rollcall_cluster::stats::Stats;
-use rollcall_core::gateway::Protocol;
-use rollcall_core::gateway::cut_offs::{ClientAccess, KeyPlan, key_names};
+use rollcall_core::access::Protocol;
+use rollcall_core::access::cut_offs::{ClientAccess, KeyPlan, key_names};
 use rollcall_core::query::{ConnectionRow, PageCursor, Query, QueryResult, ResultPage};
 use rollcall_core::session::queries::TransportInfo;
 use rollcall_io::clock::Clock;

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use rollcall_core::gateway::Protocol;
+use rollcall_core::access::Protocol;
 use rollcall_tests::access::Key;
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::{RawClient, Registration, Text, WAIT_TIMEOUT, http};

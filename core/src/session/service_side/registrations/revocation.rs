@@ -4,7 +4,7 @@ use rollcall_cluster::history::Cause;
 use rollcall_protocol::model::names::{ConnectId, CoreId};
 
 use super::{RegistrationAction, SessionRegistrations};
-use crate::gateway::Revocation;
+use crate::access::Revocation;
 use crate::session::core_message::ToSocket;
 
 impl SessionRegistrations {

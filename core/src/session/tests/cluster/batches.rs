@@ -9,12 +9,12 @@ use rollcall_cluster::history::Cause;
 use rollcall_protocol::model::clients::ClientSelector;
 
 use super::*;
-use crate::gateway::tests::{guard, key};
-use crate::gateway::{BoltPrincipals, Guard, KeyChange, Revocation};
+use crate::access::tests::{guard, key};
+use crate::access::{BoltPrincipals, Guard, KeyChange, Revocation};
 use crate::session::ClosedBy;
 use crate::session::request::{BatchInstance, BatchRequest};
 
-const STORED: Result<GatewayOutcome, RefusalReason> = Ok(GatewayOutcome::BatchStored);
+const STORED: Result<VirtualOutcome, RefusalReason> = Ok(VirtualOutcome::BatchStored);
 const REFUSED: BatchVerdict = BatchVerdict::Refused(OwnerLimit::Zones);
 
 impl ClusterFixture {

@@ -14,9 +14,9 @@ use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::support::budget::MemoryBudget;
 
 use crate::engine::tests::fixture::{TestEngines, TestSetup, member};
-use crate::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy};
-use crate::gateway::stored::{ListingEffect, ListingOptions};
 use crate::limits;
+use crate::persistent::probes::{ClusterPorts, ProbeNetworks, ProbePolicy};
+use crate::persistent::{ListingEffect, ListingOptions};
 use crate::session::request::ClientRequest;
 use crate::session::response::ClientResponse;
 use crate::session::tests::node::{ZONE, registration_info, request_event, service};

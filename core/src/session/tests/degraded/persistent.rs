@@ -7,8 +7,8 @@ use rollcall_protocol::model::probe::ProbeResult::{Passed, Refused};
 use rollcall_protocol::nacos::{Instance, NacosService, PersistentInstance};
 
 use super::cluster::{A, B, C, TestCluster, replicated};
-use crate::gateway::stored::Author;
 use crate::limits;
+use crate::persistent::Author;
 use crate::session::tests::node::service;
 
 const PROBED: &str = "10.0.0.7:80?nacos.ephemeral=false";

@@ -2,6 +2,7 @@
 //!
 //! It describes the commands that the restore would commit, so the two cannot disagree.
 
+use rollcall_base::admin_api::backup::{RestorePreview, SettingAction, SettingChange, SettingKind};
 use rollcall_base::admin_api::backup::{RetainedCredential, SkippedCredential};
 use rollcall_base::http::access::bearer;
 use rollcall_base::http::reply::{self, ApiError};
@@ -16,10 +17,6 @@ use crate::api::{ApiCall, openness};
 use crate::node::AdminNode;
 use crate::operations::access::{checks, effects};
 use crate::operations::settings;
-
-pub use rollcall_base::admin_api::backup::{
-    RestorePreview, SettingAction, SettingChange, SettingKind,
-};
 
 /// `POST /api/operators/preview`: what `POST /api/operators` would change for the same request.
 pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {

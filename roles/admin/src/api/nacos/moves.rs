@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use rollcall_base::http::params::{self, Params};
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_core::gateway::answers::MoveCause;
+use rollcall_core::sdk_answers::MoveCause;
 use rollcall_core::worker::client_move::{ClientMove, MoveTarget, Redirect};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::balance::{Transfers, plan_transfers};

@@ -7,7 +7,7 @@ mod differences;
 use std::sync::Arc;
 
 use maud::{Markup, html};
-use rollcall_core::gateway::config_store::size_warning;
+use rollcall_core::config_store::size_warning;
 use rollcall_meta_core::config_store::{ConfigEntry, GrayRule};
 
 use self::differences::{DIFF_COMMAND, differences};

@@ -6,14 +6,14 @@
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::config_store::{
-    ConfigCondition, ConfigEntry, ConfigKey, GrayRule, Percent,
+    ConfigCondition, ConfigEntry, ConfigKey, GrayRule, Percent, address_list,
 };
 use rollcall_meta_core::namespaces;
 use rollcall_protocol::model::names::{Name, mix};
 
 use super::comparison::percentage;
 use super::textarea;
-use crate::config_store::{ConfigEdit, gray, record};
+use crate::config_store::{ConfigEdit, record};
 use crate::node::AdminNode;
 
 /// The conflict for each result of [`EntryForm::attributes`].
@@ -212,9 +212,7 @@ impl<'a> EntryForm<'a> {
             if is_kept { self.edited() } else { self.attributes() };
         let beta_ips = match beta_ips {
             Some(typed) if typed.trim().is_empty() => None,
-            Some(typed) => {
-                Some(gray::address_list(typed).map_err(|why| ApiError::Invalid { why })?)
-            }
+            Some(typed) => Some(address_list(typed).map_err(|why| ApiError::Invalid { why })?),
             None => Some(original.beta_ips.to_owned()).filter(|it| !it.is_empty()),
         };
         Ok(ConfigEdit {

@@ -1,7 +1,7 @@
 //! Commits and audits the changes of namespaces and switches.
 
 use rollcall_base::messages::catalog::{NamespaceChange, ToolError, ToolErrorCode};
-use rollcall_core::gateway::stored::WriteStep;
+use rollcall_core::persistent::WriteStep;
 use rollcall_meta_core::namespaces::{self, UnusableId};
 use rollcall_meta_core::{MetaCommand, MetaState, nacos_switches};
 use rollcall_protocol::nacos::PUBLIC_NAMESPACE;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rollcall_core::gateway::stored::Author;
+use rollcall_core::persistent::Author;
 use rollcall_core::query::{ConnectionRow, PageCursor, Query, Selection, SubscriberRow};
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::tools::services::NacosSubscriber;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rollcall_core::gateway::config_store::size_warning;
+use rollcall_core::config_store::size_warning;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::config_store::{ConfigCommand, ConfigEntry, ConfigKey, ConfigStore};

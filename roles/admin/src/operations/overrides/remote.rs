@@ -3,7 +3,7 @@
 //! No local list has such an address, so an ordinary override would end after a minute. An
 //! operator's change therefore becomes a pinned override, which also lasts between failovers.
 
-use rollcall_core::gateway::Caller;
+use rollcall_core::access::Caller;
 use rollcall_meta_core::overrides::{self, Override, OverrideChange, OverrideRefusal};
 use rollcall_protocol::instance_text::InstanceAddress;
 use rollcall_protocol::model::names::DataInfoId;

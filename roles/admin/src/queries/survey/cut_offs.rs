@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use rollcall_base::http::params::canonical;
 use rollcall_base::text::printable::printable;
-use rollcall_core::gateway::cut_offs::{AccessLoss, ClientAccess, KeyPlan, key_names};
-use rollcall_core::gateway::stored::unlisted_by;
-use rollcall_core::gateway::{Guard, KeyChange, Revocation};
+use rollcall_core::access::cut_offs::{AccessLoss, ClientAccess, KeyPlan, key_names};
+use rollcall_core::access::{Guard, KeyChange, Revocation};
 use rollcall_core::limits;
+use rollcall_core::persistent::unlisted_by;
 use rollcall_core::query::{
     ConfiguratorRow, Query, RegistrationRow, Selection, SharedPublisher, SubscriberRow,
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rollcall_core::gateway::config_store::{ListenSelection, ListenStatus};
+use rollcall_core::config_store::{ListenSelection, ListenStatus};
 use rollcall_core::limits;
 use rollcall_core::query::{Query, QueryResult};
 use rollcall_meta_core::config_store::ConfigKey;

@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::io::{self, Write};
 
-use rollcall_core::gateway::config_store::kind_of;
+use rollcall_core::config_store::kind_of;
 use rollcall_meta_core::config_store::ConfigEntry;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};

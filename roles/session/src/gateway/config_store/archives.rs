@@ -9,8 +9,8 @@ use rollcall_base::config_store::archive::{
 };
 use rollcall_base::config_store::transfer::{ImportMemory, export_body};
 use rollcall_base::messages::control::CreateConfigs;
-use rollcall_core::gateway::Caller;
-use rollcall_core::gateway::config_store::{ConfigOutcome, ImportPlan, ImportPolicy};
+use rollcall_core::access::Caller;
+use rollcall_core::config_store::{ConfigOutcome, ImportPlan, ImportPolicy};
 use rollcall_io::clock::Clock;
 use rollcall_io::http::HttpBody;
 use rollcall_meta_core::auth::Permission;

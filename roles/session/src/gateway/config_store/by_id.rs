@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rollcall_base::messages::control::RemoveConfigs;
-use rollcall_core::gateway::config_store::{IdSelection, ImportPlan, ImportPolicy};
-use rollcall_core::gateway::{Caller, ConfigGrant};
+use rollcall_core::access::{Caller, ConfigGrant};
+use rollcall_core::config_store::{IdSelection, ImportPlan, ImportPolicy};
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;

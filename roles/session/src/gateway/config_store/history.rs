@@ -1,7 +1,7 @@
 //! Reads the versions of an entry for a caller that may read the entry.
 
 use rollcall_base::messages::control::{ListConfigVersions, ReadConfigVersion};
-use rollcall_core::gateway::Caller;
+use rollcall_core::access::Caller;
 use rollcall_core::limits;
 use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::config_store::{ConfigVersion, VersionPage, VersionQuery};

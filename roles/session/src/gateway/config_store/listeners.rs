@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_cluster::stats::Stats;
-use rollcall_core::gateway::config_store::{ConfigListeners, ListenKey, ListenRequest, ListenerId};
-use rollcall_core::gateway::{Caller, Guard, Principal, answers};
+use rollcall_core::access::{Caller, Guard, Principal};
+use rollcall_core::config_store::{ConfigListeners, ListenKey, ListenRequest, ListenerId};
+use rollcall_core::sdk_answers;
 use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::config_store::{ConfigKey, GrayClient};
@@ -206,7 +207,7 @@ impl Gateway {
         if connection.outbox.is_closed() {
             return Ok(());
         }
-        if answers::notifies_before_move(connection.sdk.get()) {
+        if sdk_answers::notifies_before_move(connection.sdk.get()) {
             self.table().refuse_if_sent_away(connection.id())?;
         }
         let id = ListenerId::Stream(connection.id());
@@ -277,7 +278,7 @@ impl Gateway {
 
     /// Records the response to a query. `md5` is empty if the entry is missing.
     pub(crate) fn on_config_read(&self, connection: &GrpcClient, name: &ConfigName, md5: &str) {
-        if answers::query_confirms_notification(connection.sdk.get()) {
+        if sdk_answers::query_confirms_notification(connection.sdk.get()) {
             let mut table = self.configs.listeners.table.borrow_mut();
             table.on_read(
                 ListenerId::Stream(connection.id()),

@@ -9,8 +9,8 @@ use rollcall_base::config::redaction::redact_echo;
 use rollcall_base::config_store::archive::ExportFormat;
 use rollcall_base::http::reply;
 use rollcall_base::http::time::utc;
-use rollcall_core::gateway::Protocol;
-use rollcall_core::gateway::config_store::{
+use rollcall_core::access::Protocol;
+use rollcall_core::config_store::{
     ConfigFilter, ConfigSearch, ImportPolicy, entry_id, older_entry_id,
 };
 use rollcall_io::clock::Clock;

@@ -1,7 +1,7 @@
 //! The HTTP requests that remove and clone entries, which they select by the ids in a list.
 
 use rollcall_base::http::reply;
-use rollcall_core::gateway::config_store::IdSelection;
+use rollcall_core::config_store::IdSelection;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_protocol::http::parameters::number;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use rollcall_base::http::reply;
-use rollcall_core::gateway::config_store::{ChosenVersion, ConfigOutcome, kind_of};
+use rollcall_core::config_store::{ChosenVersion, ConfigOutcome, kind_of};
 use rollcall_io::http::{HttpResponse, http_date};
 use rollcall_meta_core::config_store::ConfigEntry;
 use rollcall_protocol::refusal::Refusal;

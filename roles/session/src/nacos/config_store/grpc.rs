@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_base::config_store::transfer::no_memory;
-use rollcall_core::gateway::Caller;
-use rollcall_core::gateway::config_store::ConfigOutcome;
+use rollcall_core::access::Caller;
+use rollcall_core::config_store::ConfigOutcome;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;

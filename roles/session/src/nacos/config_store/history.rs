@@ -5,7 +5,7 @@
 
 use hyper::StatusCode;
 use rollcall_base::http::time::utc;
-use rollcall_core::gateway::config_store::kind_of;
+use rollcall_core::config_store::kind_of;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::{ConfigEntry, ConfigVersion, VersionQuery, VersionSummary};

@@ -1,7 +1,7 @@
 //! Lists the listeners of an entry, or the entries that an address listens to, over HTTP.
 
-use rollcall_core::gateway::check_name;
-use rollcall_core::gateway::config_store::{ListenSelection, ListenStatus, key_in};
+use rollcall_core::access::check_name;
+use rollcall_core::config_store::{ListenSelection, ListenStatus, key_in};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::{ConfigKey, DEFAULT_NAMESPACE};
 use rollcall_protocol::refusal::Refusal;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use rollcall_base::http::json_stream::JsonStream;
-use rollcall_core::gateway::config_store::{ConfigFilter, ConfigSearch};
+use rollcall_core::config_store::{ConfigFilter, ConfigSearch};
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use hyper::StatusCode;
 use hyper::header::{CONNECTION, HeaderValue};
 use rollcall_base::config::redaction::redact_echo;
-use rollcall_core::gateway::Protocol;
+use rollcall_core::access::Protocol;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse};

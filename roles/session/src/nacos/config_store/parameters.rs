@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use hyper::StatusCode;
-use rollcall_core::gateway::Protocol;
+use rollcall_core::access::Protocol;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::GrayClient;
 use rollcall_meta_core::namespaces;

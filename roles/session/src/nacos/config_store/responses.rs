@@ -4,7 +4,7 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::{CACHE_CONTROL, EXPIRES, HeaderValue, PRAGMA};
 use rollcall_base::http::reply;
-use rollcall_core::gateway::config_store::{entry_id, kind_of};
+use rollcall_core::config_store::{entry_id, kind_of};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::ConfigEntry;
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! Maps the gRPC calls of the naming service onto the gateway.
 
 use hyper::HeaderMap;
-use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Grant};
+use rollcall_core::access::{Caller, Grant};
+use rollcall_core::persistent::StoredChange;
 use rollcall_meta_core::auth::Permission;
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::nacos::request::RequestedService;

@@ -1,7 +1,7 @@
 //! The HTTP requests that read the instances of a service.
 
 use bytes::Bytes;
-use rollcall_core::gateway::{Caller, Grant, check_name};
+use rollcall_core::access::{Caller, Grant, check_name};
 use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::overrides::listed_instances;
 use rollcall_protocol::nacos::{Form, Instance, NacosService, service_info};

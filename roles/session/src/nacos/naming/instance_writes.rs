@@ -3,9 +3,9 @@
 
 use std::ops::Deref;
 
-use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
-use rollcall_core::gateway::stored::StoredChange;
+use rollcall_core::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::limits;
+use rollcall_core::persistent::StoredChange;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::auth::Permission;

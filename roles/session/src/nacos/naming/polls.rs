@@ -15,7 +15,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use rollcall_base::messages::{NacosPoll, PollMessage};
-use rollcall_core::gateway::Grant;
+use rollcall_core::access::Grant;
 use rollcall_core::limits;
 use rollcall_core::virtual_connections::{ClientKind, Reply};
 use rollcall_io::executor::rt;

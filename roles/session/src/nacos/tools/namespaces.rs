@@ -1,7 +1,7 @@
 //! The requests about namespaces. v1 has one path for all of them, and its own parameter names.
 
 use rollcall_base::messages::catalog::{CatalogQuery, NamespaceChange, ToolError, ToolErrorCode};
-use rollcall_core::gateway::check_name;
+use rollcall_core::access::check_name;
 use rollcall_io::host;
 use rollcall_io::http::HttpResponse;
 use rollcall_protocol::nacos::Form;

@@ -4,7 +4,7 @@ use percent_encoding::percent_decode_str;
 use rollcall_base::messages::catalog::{
     CatalogQuery, InstanceSearch, MemberSelection, ServiceSearch, ToolError, ToolErrorCode,
 };
-use rollcall_core::gateway::{check_name, check_service};
+use rollcall_core::access::{check_name, check_service};
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::tools::nodes::MEMBER_STATES;
 use rollcall_protocol::nacos::tools::{NacosPage, NamePattern, ToolApi};

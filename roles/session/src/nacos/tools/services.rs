@@ -1,8 +1,8 @@
 //! The HTTP requests that list the names of services, and that create, change and remove a service.
 
 use rollcall_base::messages::catalog::{CatalogQuery, ToolError, ToolErrorCode};
-use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Grant, check_name};
+use rollcall_core::access::{Grant, check_name};
+use rollcall_core::persistent::StoredChange;
 use rollcall_meta_core::auth::Permission;
 use rollcall_protocol::nacos::NacosService;
 use rollcall_protocol::nacos::settings::SettingsEdit;

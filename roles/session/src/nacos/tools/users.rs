@@ -5,7 +5,7 @@ use rollcall_base::messages::catalog::{CatalogQuery, ToolError};
 use rollcall_base::messages::users::{
     NameFilter, RolePermission, UserChange, UserQuery, UserRequest, UserRight,
 };
-use rollcall_core::gateway::check_name;
+use rollcall_core::access::check_name;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::HttpResponse;
 use rollcall_protocol::nacos::Form;

@@ -1,6 +1,6 @@
 //! Drafts change nothing on the Nacos ports.
 
-use rollcall_core::gateway::config_store::entry_id;
+use rollcall_core::config_store::entry_id;
 use rollcall_meta_core::config_store::ConfigKey;
 use rollcall_tests::Cli;
 use rollcall_tests::access::Key;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
-use rollcall_core::gateway::Principal;
+use rollcall_core::access::Principal;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ClientResponse;
 use rollcall_core::session::{self, ClosedBy, RefusalReason};

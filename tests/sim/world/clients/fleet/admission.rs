@@ -1,7 +1,7 @@
 //! The calls of the fleet at a core with admission control.
 
 use rollcall_cluster::admission::{OVERLOADED, RequestSource, RequestTraits, WorkClass};
-use rollcall_core::gateway::answers;
+use rollcall_core::sdk_answers;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::nacos::failure::CallType;
@@ -51,7 +51,7 @@ impl Fleet {
             class,
             is_deregistration,
             is_refusable: if sdk.is_grpc() {
-                answers::may_shed(sdk.reported(), call_type)
+                sdk_answers::may_shed(sdk.reported(), call_type)
             } else {
                 !is_deregistration && call_type != CallType::Query
             },

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rollcall_cluster::history::{Cause, Change, entries_in};
-use rollcall_core::gateway::leases::LeaseReply;
+use rollcall_core::leases::LeaseReply;
 use rollcall_core::limits;
 use rollcall_core::virtual_connections::{CallResult, Reply};
 use rollcall_meta_core::overrides::Ending;

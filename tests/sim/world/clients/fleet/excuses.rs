@@ -20,8 +20,8 @@
 use std::time::Duration;
 
 use rollcall_cluster::slots::{Slot, SlotRow};
-use rollcall_core::gateway::homes::LeaseSubject;
-use rollcall_core::gateway::leases::{LeaseMessage, LeaseReply};
+use rollcall_core::leases::homes::LeaseSubject;
+use rollcall_core::leases::{LeaseMessage, LeaseReply};
 use rollcall_core::limits;
 use rollcall_core::virtual_connections::{CallResult, Reply};
 use rollcall_protocol::machine::Instant;

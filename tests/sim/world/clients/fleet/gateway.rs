@@ -7,11 +7,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_cluster::admission::connections::{Admission, ConnectionlessPermit};
-use rollcall_core::gateway::config_store::{ConfigListeners, ListenRequest, ListenerId};
-use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
-use rollcall_core::gateway::{Caller, Guard, Protocol};
+use rollcall_core::access::{Caller, Guard, Protocol};
+use rollcall_core::config_store::{ConfigListeners, ListenRequest, ListenerId};
+use rollcall_core::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::virtual_connections::{
-    ClientKind, GatewayEffect, GatewayHost, GatewayTable, Reply, TableOptions,
+    ClientKind, Reply, TableEffect, TableHost, TableOptions, VirtualConnections,
 };
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::Permission;
@@ -77,7 +77,7 @@ impl GatewaySockets {
     }
 }
 
-impl GatewayHost for GatewaySockets {
+impl TableHost for GatewaySockets {
     type Call = u64;
     type Permit = Rc<ConnectionlessPermit>;
 
@@ -99,7 +99,7 @@ impl GatewayHost for GatewaySockets {
 }
 
 pub(in crate::world) struct SimGateway {
-    pub(in crate::world) table: GatewayTable<GatewaySockets>,
+    pub(in crate::world) table: VirtualConnections<GatewaySockets>,
     pub(in crate::world) listeners: ConfigListeners,
     pub(in crate::world) configs: Arc<ConfigStore>,
     /// The version of the push that the table is handling. The responses that it causes have that list.
@@ -131,7 +131,7 @@ impl SimGateway {
             memory: Arc::clone(memory),
         };
         Self {
-            table: GatewayTable::new(now, sockets, options),
+            table: VirtualConnections::new(now, sockets, options),
             listeners: ConfigListeners::default(),
             configs: Arc::new(settings.configs().clone()),
             pushed_version: None,
@@ -336,14 +336,14 @@ impl SimWorld {
         while let Some(effect) = self.gateway(node, core).table.next_effect() {
             let SimGateway { table, apps, listeners, .. } = self.gateway(node, core);
             let delivery = match effect {
-                GatewayEffect::Respond(GUEST_TICKET, result) => {
+                TableEffect::Respond(GUEST_TICKET, result) => {
                     self.on_guest_response(&result);
                     None
                 }
-                GatewayEffect::Respond(ticket @ FIRST_QUERIER_TICKET.., result) => {
+                TableEffect::Respond(ticket @ FIRST_QUERIER_TICKET.., result) => {
                     Some(Delivery::Queried(ticket, result))
                 }
-                GatewayEffect::Respond(ticket, result) => {
+                TableEffect::Respond(ticket, result) => {
                     let (moving, cut_off) = (table.refuse_if_moving(), table.refuse_if_cut_off());
                     let call = self.fleet.calls.get(&ticket);
                     let is_nacos = call.is_some_and(|it| SDKS[it.app] == Sdk::Java1);
@@ -356,21 +356,21 @@ impl SimWorld {
                     self.mix_up_calls(ticket);
                     Some(Delivery::Response(ticket, result, version))
                 }
-                GatewayEffect::Push(id, list) => {
+                TableEffect::Push(id, list) => {
                     table.acknowledge(id, list.number);
                     let app = apps.get(&id).copied();
                     assert!(app.is_some() || !table.is_open(id), "a querier gets a push");
                     app.map(|app| Delivery::Push(app, target, id, InstanceList::of_push(&list)))
                 }
-                GatewayEffect::Close(id, ended_by) => {
+                TableEffect::Close(id, ended_by) => {
                     table.on_closed(id, ended_by);
                     None
                 }
-                GatewayEffect::Ended(id) => {
+                TableEffect::Ended(id) => {
                     listeners.close(ListenerId::Stream(id));
                     apps.remove(&id).map(|app| Delivery::Closed(app, target, id))
                 }
-                GatewayEffect::Probe(_) => None,
+                TableEffect::Probe(_) => None,
             };
             self.fleet.inbox.extend(delivery);
         }

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use rollcall_core::gateway::answers;
+use rollcall_core::sdk_answers;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::nacos::failure::{CallType, FailureForm};
 use rollcall_protocol::refusal::RefusalKind;
@@ -64,7 +64,7 @@ impl SimWorld {
     /// subscriptions, and 2.3 tries again later.
     pub(super) fn on_go_resubscribed(&mut self, app: usize, refusal: Option<RefusalKind>) {
         let is_error = refusal.is_some_and(|kind| {
-            let failure = answers::refused(SDKS[app].reported(), CallType::Subscribe, kind);
+            let failure = sdk_answers::refused(SDKS[app].reported(), CallType::Subscribe, kind);
             failure.form == FailureForm::ErrorResponse
                 || self.omitted == Some(OmittedRule::MissingListIsTyped)
         });

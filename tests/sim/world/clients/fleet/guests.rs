@@ -9,10 +9,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use rollcall_cluster::admission::connections::ConnectionLimits;
-use rollcall_core::gateway::leases::{LeaseClient, LeaseRequest};
-use rollcall_core::gateway::{Caller, Principal, Protocol};
+use rollcall_core::access::{Caller, Principal, Protocol};
+use rollcall_core::leases::{LeaseClient, LeaseRequest};
 use rollcall_core::session::request::ClientRequest;
-use rollcall_core::virtual_connections::{CallResult, GatewayTable};
+use rollcall_core::virtual_connections::{CallResult, VirtualConnections};
 use rollcall_meta_core::MetaCommand;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, Permission, Proof};
 use rollcall_protocol::machine::Instant;
@@ -81,7 +81,7 @@ fn guest_service() -> DataInfoId {
 }
 
 impl GuestCall {
-    pub(super) fn start(self, table: &mut GatewayTable<GatewaySockets>) {
+    pub(super) fn start(self, table: &mut VirtualConnections<GatewaySockets>) {
         let caller = Caller::new(Some(principal(GUEST_KEY)), ADDRESS, Protocol::V1);
         let service = guest_service();
         match self {

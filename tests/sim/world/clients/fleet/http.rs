@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
+use rollcall_core::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::virtual_connections::{CallResult, ClientKind, Reply};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::ConnectId;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use rollcall_cluster::slots::{Slot, SlotRow};
 use rollcall_core::data::Data;
-use rollcall_core::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy};
-use rollcall_core::gateway::stored::Probe;
+use rollcall_core::persistent::Probe;
+use rollcall_core::persistent::probes::{ClusterPorts, ProbeNetworks, ProbePolicy};
 use rollcall_core::worker::ProbeEvent;
 use rollcall_meta_core::MetaCommand;
 use rollcall_protocol::machine::Instant;

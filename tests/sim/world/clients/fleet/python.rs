@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rollcall_core::gateway::answers;
+use rollcall_core::sdk_answers;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::nacos::failure::CallType;
 
@@ -96,7 +96,7 @@ impl SimWorld {
             return false;
         }
         *checks_at = None;
-        let looks_healthy = (300..400).contains(&answers::without_stream(CallType::Check).code)
+        let looks_healthy = (300..400).contains(&sdk_answers::without_stream(CallType::Check).code)
             || self.omitted == Some(OmittedRule::HealthCheckNeedsStream);
         if looks_healthy && self.dial_node(node).is_ok_and(|it| self.reach(it) == Reach::Answers) {
             return false;

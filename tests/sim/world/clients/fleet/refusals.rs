@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_cluster::digest::ClaimDigest;
-use rollcall_core::gateway::{Caller, Guard, Protocol};
+use rollcall_core::access::{Caller, Guard, Protocol};
 use rollcall_core::older_peers::TYPED_PROTOCOL;
 use rollcall_meta_core::auth::Permission;
 use rollcall_protocol::model::names::ConnectId;

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rollcall_core::gateway::config_store::{key_of, put_command, remove_command};
+use rollcall_core::config_store::{key_of, put_command, remove_command};
 use rollcall_meta_core::MetaCommand;
 use rollcall_meta_core::config_store::{
     BETA, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigStore, DraftChange,

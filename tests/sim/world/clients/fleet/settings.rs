@@ -1,7 +1,7 @@
 //! What the fleet keeps in the Raft log: persistent instances, an override and a config entry. Each is
 //! committed as soon as there is a leader.
 
-use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter, WriteStep};
+use rollcall_core::persistent::{Author, StoredChange, StoredWrite, StoredWriter, WriteStep};
 use rollcall_meta_core::cluster::ClusterId;
 use rollcall_meta_core::{MetaCommand, overrides, time_scale};
 use rollcall_protocol::machine::Instant;

@@ -1,0 +1,221 @@
+//! Decides which text of a lease wins if nodes disagree. The later stamp does, unless its node was cut off, or the ages of a
+//! provider's texts prove the clocks wrong. Where stamps cannot tell, a Nacos client is asked to register again.
+//!
+//! | From | Event | [`Freshness`] |
+//! |---|---|---|
+//! | any | The node is cut off, or sends a registration on meanwhile | `SentOn`; `Inherited` notes it |
+//! | `SentOn`, also if noted | The node learns of its removal, or rejoins the cluster | `Outdated` |
+//! | any | It adopts an outdated offer | `Inherited`, which notes `SentOn` |
+//! | any | It adopts another offer | `SentOn` if it was that or has noted it, or else `Current` |
+//! | `Inherited` | The client renews | `SentOn` if it has noted that, or else `Current` |
+//! | `Outdated` | A current text turns out to be older than that of the provider here | `Current` |
+//! | any | The node accepts a registration, or the partner knows only an earlier deregistration | `Current` |
+
+use std::sync::Arc;
+
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::nacos::Instance;
+
+use super::{Lease, SharedState};
+use crate::leases::homes::HomeCandidate;
+use crate::leases::message::{LeaseOffer, TextVersion};
+use crate::leases::request::LeaseTerms;
+use crate::limits;
+
+/// Whether the client may have changed the text of a lease on the other side of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::leases) enum Freshness {
+    Current,
+    /// This node has been cut off, and has sent the client on.
+    SentOn,
+    /// The cluster has also gone on without this node. Any other node's text is the later one.
+    Outdated,
+    /// This node has adopted an outdated offer, and the client has sent no request since.
+    Inherited {
+        is_sent_on: bool,
+    },
+}
+
+impl Freshness {
+    /// `is_final` if the client repeats that registration at no other node.
+    pub(in crate::leases) fn after_registration(is_final: bool) -> Self {
+        if is_final { Self::Current } else { Self::SentOn }
+    }
+
+    /// `is_registering` if a client waits for the result of a registration.
+    pub(in crate::leases) fn after_cut_off(self, is_registering: bool) -> Self {
+        match self {
+            Self::Inherited { .. } => Self::Inherited { is_sent_on: true },
+            _ => Self::after_registration(is_registering),
+        }
+    }
+
+    pub(super) fn is_sent_on(self) -> bool {
+        matches!(self, Self::SentOn | Self::Inherited { is_sent_on: true })
+    }
+
+    pub(super) fn is_outdated(self) -> bool {
+        matches!(self, Self::Outdated | Self::Inherited { .. })
+    }
+}
+
+/// The source from which a node has last received the text of a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::leases) enum TextSource {
+    /// The time of the request is known.
+    Client,
+    /// The request or offer may have been delayed, so the client may have sent the text earlier than it seems.
+    Peer,
+}
+
+/// The standing of a text by the clocks. An outdated one wins only if its stamp is later by more than any two clocks differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::leases) struct TextRank(u64);
+
+impl TextRank {
+    pub(in crate::leases) fn new(stamp: u64, is_outdated: bool) -> Self {
+        let penalty_ms = if is_outdated { limits::LINK_CLOCK_SKEW_MAX.as_millis() } else { 0 };
+        Self(stamp.saturating_sub(penalty_ms as u64))
+    }
+}
+
+/// A doubt about the text of a lease.
+#[derive(Debug, Default)]
+pub(super) struct Dispute {
+    /// The other text, if this node has seen one.
+    rival: Option<Arc<str>>,
+    /// How often the client was asked to register again.
+    asked: u8,
+}
+
+impl Lease {
+    /// The stamp of this lease's registration, if that has another text and is clearly later than `stamp`.
+    pub(in crate::leases) fn later_change(&self, terms: &LeaseTerms, stamp: u64) -> Option<u64> {
+        /// Closer writes take effect as they arrive, so that concurrent ones need no repeats.
+        const CONCURRENT_MS_MAX: u64 = 100;
+        let is_later = self.registered_stamp.saturating_sub(stamp) > CONCURRENT_MS_MAX;
+        if is_later && self.terms.text != terms.text { Some(self.registered_stamp) } else { None }
+    }
+
+    /// Has the next heartbeat ask for the instance again. The renewals of a provider repeat its text.
+    pub(in crate::leases) fn doubt(&mut self) {
+        if self.terms.has_health() {
+            self.dispute.get_or_insert_default();
+        }
+    }
+
+    /// Whether a heartbeat should lead to a new registration, to settle a dispute. `described` is the
+    /// instance of a full heartbeat, which may omit fields.
+    pub(in crate::leases) fn needs_registration(&mut self, described: Option<&LeaseTerms>) -> bool {
+        let Some(dispute) = &mut self.dispute else {
+            return false;
+        };
+        if let Some(described) = described {
+            return dispute.rival.as_ref() == Some(&described.text);
+        }
+        dispute.asked = dispute.asked.saturating_add(1);
+        // An SDK registers again from the data of its heartbeats, which would enable the instance.
+        dispute.asked <= limits::LEASE_DISPUTE_ASKS_MAX
+            && Instance::parse(&self.terms.text).is_some_and(|instance| instance.enabled)
+    }
+
+    pub(in crate::leases) fn awaits_repeat(&self) -> bool {
+        self.awaits_repeat
+    }
+
+    pub(super) fn rival_text(&self) -> Option<Arc<str>> {
+        self.dispute.as_ref()?.rival.clone()
+    }
+
+    fn text_rank(&self) -> TextRank {
+        TextRank::new(self.stamp, self.freshness.is_outdated())
+    }
+
+    pub(in crate::leases) fn text_version(&self, now: Instant) -> TextVersion {
+        let is_outdated = self.freshness.is_outdated();
+        TextVersion { stamp: self.stamp, is_outdated, age: now.since(self.written_at) }
+    }
+
+    /// Whether this is the lease of a provider, with other terms than these. Each request of a provider has its terms.
+    pub(in crate::leases) fn contests(&self, terms: &LeaseTerms) -> bool {
+        !self.terms.has_health() && self.terms != *terms
+    }
+
+    /// Lets a provider's text outrank that of another node if it is the later one, whatever the clocks show. A delay only
+    /// makes the rival look more recent, so it cannot mislead the node that has received the client's request.
+    pub(in crate::leases) fn outrank_if_later(&mut self, now: Instant, rival: TextVersion) {
+        let has_lost_by_partition = self.freshness == Freshness::Outdated && !rival.is_outdated;
+        let is_later = self.written_at > now - rival.age
+            && (self.text_source == TextSource::Client || has_lost_by_partition);
+        if is_later && self.text_rank() <= TextRank::new(rival.stamp, rival.is_outdated) {
+            self.stamp = self.stamp.max(rival.stamp.saturating_add(1));
+            if has_lost_by_partition {
+                self.freshness = Freshness::Current;
+            }
+        }
+    }
+
+    /// Corrects the ranks of two texts of a provider by their ages. That of a node which was cut off can win after all.
+    pub(in crate::leases) fn order_by_age(&mut self, now: Instant, offer: &mut LeaseOffer) {
+        if !self.contests(&offer.terms) {
+            return;
+        }
+        // The offer's own time on the link makes it look more recent.
+        let margin = limits::NACOS_FORWARD_TIMEOUT / 4;
+        if offer.is_outdated && now - offer.text_age > self.written_at + margin {
+            offer.stamp = offer.stamp.max(self.stamp.saturating_add(1));
+            offer.is_outdated = false;
+        } else {
+            self.outrank_if_later(now, offer.text_version());
+        }
+    }
+
+    /// Adopts an offered state if it is the later one. `sender` is set if the offer came from the
+    /// partner node. Returns true if the registration has to be published again.
+    pub(in crate::leases) fn merge(
+        &mut self,
+        now: Instant,
+        offer: LeaseOffer,
+        sender: Option<HomeCandidate>,
+    ) -> bool {
+        let health = self.health;
+        self.on_remote_renewal(now, &offer);
+        let has_resumed = self.health != health;
+        let (stamp, written_at) = (offer.stamp, now - offer.text_age);
+        let is_later = TextRank::new(stamp, offer.is_outdated) > self.text_rank();
+        // An offer that only returns this node's state is no registration.
+        if stamp != self.stamp {
+            self.registered_stamp = self.registered_stamp.max(stamp);
+        }
+        let is_written_later = if self.terms == offer.terms {
+            stamp != self.stamp && written_at > self.written_at
+        } else {
+            is_later
+        };
+        if is_written_later {
+            (self.written_at, self.text_source) = (written_at, TextSource::Peer);
+        }
+        let (own, offered) = (&self.terms.text, &offer.terms.text);
+        let (winner, loser) = if is_later { (offered, own) } else { (own, offered) };
+        let rival = offer.rival_text.as_ref().unwrap_or(loser);
+        // A provider repeats its text, so nobody needs to ask it.
+        if rival != winner && !self.is_copy() && self.terms.has_health() {
+            self.dispute = Some(Box::new(Dispute { rival: Some(Arc::clone(rival)), asked: 0 }));
+        }
+        if !is_later {
+            return has_resumed && !self.is_copy();
+        }
+        let has_changed = self.terms != offer.terms || has_resumed;
+        // The holder of a published lease is the caller whose grant the registration has.
+        if has_changed || self.is_copy() {
+            self.holder = offer.holder;
+        }
+        (self.terms, self.stamp) = (offer.terms, stamp);
+        self.freshness = match self.freshness {
+            own if offer.is_outdated => Freshness::Inherited { is_sent_on: own.is_sent_on() },
+            own => Freshness::after_registration(!own.is_sent_on()),
+        };
+        self.sharing.set_shared(sender.map(|partner| SharedState::new(partner, stamp)));
+        has_changed && !self.is_copy()
+    }
+}

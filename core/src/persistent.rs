@@ -1,0 +1,26 @@
+//! Persistent instances and service settings, which stay until a client removes them.
+//!
+//! ```text
+//! request ──► any core ──► StoredWriter ──► meta state ──► StoredListing ──► list, probe
+//!                       (control executor)  (every node)  (every home core)  (the slot's owner)
+//! ```
+//!
+//! Each value records its [`Author`].
+
+mod author;
+mod change;
+mod instances;
+mod listing;
+pub mod probes;
+mod settings;
+mod writer;
+
+pub use author::Author;
+pub(crate) use change::{InstanceChange, InstanceKey, RegisteredInstance};
+pub use instances::unlisted_by;
+pub(crate) use listing::{ListingCore, StoredListing};
+pub use listing::{ListingEffect, ListingOptions, Probe};
+pub use writer::{StoredChange, StoredWrite, StoredWriter, WriteStep};
+
+#[cfg(test)]
+mod tests;
