@@ -13,7 +13,7 @@ use crate::addresses::{free_port, own_ip};
 use crate::cluster_checks::wait_until_settled;
 use crate::network::{Host, Network};
 use crate::program::{Options, Rollcall, freeze};
-use crate::{eventually, http, wait_for};
+use crate::{eventually, wait_for};
 
 /// The peer port of a node that has its own host.
 const PEER_PORT: u16 = 9614;
@@ -240,7 +240,7 @@ fn wait_until_formed(nodes: &[Rollcall]) {
     let metas = || nodes.iter().filter(|node| node.options.has_role("meta"));
     for node in metas() {
         eventually("a leader is elected and every meta node votes", || {
-            let status = http::get(node.addresses.session, "/api/cluster").json();
+            let status = node.get_as_operator("/api/cluster");
             let voters = status["raft"]["voters"].as_array().map(Vec::len);
             !status["leader"].is_null() && voters == Some(metas().count())
         });
@@ -254,7 +254,7 @@ fn wait_until_formed(nodes: &[Rollcall]) {
 }
 
 fn has_link(from: &Rollcall, to: &Rollcall) -> bool {
-    let status = http::get(from.addresses.session, "/api/links").json();
+    let status = from.get_as_operator("/api/links");
     let mut links = status["links"].as_array().into_iter().flatten();
     links.any(|link| link["direction"] == "out" && link["peer"]["name"] == to.options.name())
 }

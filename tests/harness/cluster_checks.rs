@@ -1,6 +1,6 @@
 //! Publishers, subscribers and assertions shared by the cluster tests.
 
-use crate::{RawClient, Rollcall, eventually, http};
+use crate::{RawClient, Rollcall, eventually};
 
 /// Enough services that every node owns some.
 pub fn services() -> Vec<String> {
@@ -12,7 +12,7 @@ pub fn services() -> Vec<String> {
 pub fn wait_until_settled(nodes: &[Rollcall]) {
     for node in nodes {
         eventually("the slot table is stable", || {
-            let status = http::get(node.addresses.session, "/api/cluster").json();
+            let status = node.get_as_operator("/api/cluster");
             let listed = status["nodes"].as_array().map(Vec::len);
             let rest = ["moving", "incomplete", "notLevel", "short"];
             let is_settled = rest.iter().all(|what| status["slots"][what] == 0);

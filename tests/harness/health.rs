@@ -11,9 +11,10 @@ pub struct Status {
     pub text: String,
 }
 
-/// Runs `rollcall status` against a node.
+/// Runs `rollcall status` against a node, with the admin token if it has one.
 pub fn status(node: &Rollcall) -> Status {
-    let output = Cli::line("status").at(node.addresses.session).output();
+    let output =
+        Cli::line("status").at(node.addresses.session).token(node.options.admin_token()).output();
     Status {
         code: output.status.code(),
         text: String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
@@ -43,7 +44,7 @@ pub fn is_ready(node: &Rollcall) -> bool {
 
 /// Whether the node reports a Raft leader, in its status or in its metrics.
 pub fn has_leader(node: &Rollcall) -> bool {
-    let status = http::get(node.addresses.session, "/api/cluster").json();
+    let status = node.get_as_operator("/api/cluster");
     !status["leader"].is_null() || node.metric("rollcall_raft_has_leader") == 1
 }
 

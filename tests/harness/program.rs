@@ -149,6 +149,11 @@ impl Options {
         })
     }
 
+    /// The value of `admin.token`, if it is set.
+    pub fn admin_token(&self) -> Option<&str> {
+        self.get("admin.token")
+    }
+
     /// The name of the node.
     pub fn name(&self) -> &str {
         self.get("node.name").unwrap_or("standalone")
@@ -408,6 +413,12 @@ impl Rollcall {
         let lines = log.iter().filter_map(|line| serde_json::from_str(line).ok());
         let is_wanted = |line: &Json| message(line) == Some(wanted);
         lines.filter(is_wanted).collect()
+    }
+
+    /// Sends a GET request to the session port, with the admin token if the node has one.
+    pub(crate) fn get_as_operator(&self, path: &str) -> Json {
+        let header = self.options.admin_token().map(|it| format!("Authorization: Bearer {it}\r\n"));
+        http::request_with(self.addresses.session, "GET", path, &header.unwrap_or_default()).json()
     }
 
     /// The value of a metric. `name` includes the labels exactly as `/metrics` prints them.
