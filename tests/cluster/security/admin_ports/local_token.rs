@@ -38,7 +38,7 @@ fn the_first_key_ends_the_trust_in_loopback() {
     for (port, method, path) in [
         (meta, "GET", CHANGE),
         (meta, "GET", "/api/operators"),
-        (session, "POST", "/api/access/add?name=stranger&may=administer"),
+        (session, "POST", "/api/access/add?name=unwanted&may=administer"),
         (session, "GET", "/api/services"),
         (node.addresses.data, "GET", "/digest/datum/count"),
     ] {

@@ -48,7 +48,7 @@ fn a_restore_skips_and_names_each_credential_that_has_ended() {
         assert_eq!(output.matches(named).count(), 1, "{output}");
     }
     assert_eq!((valid(&current), valid(&ended)), ([true; 5], [false; 5]));
-    assert!(!operator.admits_strangers());
+    assert!(!operator.admits_anonymous_clients());
     assert_eq!(operator.keys()[2]["publish"], json!(["old"]));
     operator.run("restore FILE --revive", &backup).expect("a restore");
     assert_eq!(valid(&ended), [true; 5]);

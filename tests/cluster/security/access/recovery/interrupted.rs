@@ -30,7 +30,7 @@ fn the_other_nodes_close_the_registry_and_a_repeated_restore_brings_back_everyth
 
     let operator = Operator(&nodes[1]);
     eventually("the temporary key is gone", || operator.key_names() == ["a"]);
-    eventually("the registry is closed", || !operator.admits_strangers());
+    eventually("the registry is closed", || !operator.admits_anonymous_clients());
     let backup = json!({"values": [key("a"), key("anonymous"), key("b")], "clientsOff": []});
     operator.run("restore FILE", &backup.to_string()).expect("a restore");
     assert_eq!(operator.key_names(), ["a", "anonymous", "b"]);
@@ -64,7 +64,7 @@ fn a_node_that_was_killed_during_a_restore_starts_closed() {
     node.kill_now();
     node.restart();
 
-    assert!(!Operator(&node).admits_strangers());
+    assert!(!Operator(&node).admits_anonymous_clients());
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_failed_request_and_one_with_config_entries_end_the_temporary_key() {
 
         let reply = send_part(&node, &body);
 
-        assert!(!Operator(&node).admits_strangers(), "{body}: {reply}");
+        assert!(!Operator(&node).admits_anonymous_clients(), "{body}: {reply}");
     }
 }
 
@@ -95,5 +95,5 @@ fn a_key_anonymous_that_an_operator_has_added_meanwhile_stays() {
     node.stop();
     node.restart();
 
-    assert!(Operator(&node).admits_strangers());
+    assert!(Operator(&node).admits_anonymous_clients());
 }

@@ -27,12 +27,12 @@ fn every_way_to_remove_the_last_key_leaves_the_registry_closed() {
         let reply = Operator(&node).request("POST", path, &body);
 
         assert!(reply["warnings"].to_string().contains("add-key anonymous"), "{path}: {reply}");
-        assert!(!Operator(&node).admits_strangers(), "{path}");
+        assert!(!Operator(&node).admits_anonymous_clients(), "{path}");
         node.stop();
         node.restart();
-        assert!(!Operator(&node).admits_strangers(), "{path}");
+        assert!(!Operator(&node).admits_anonymous_clients(), "{path}");
         Operator(&node).key("add-key anonymous --write-config *");
-        assert!(Operator(&node).admits_strangers(), "{path}");
+        assert!(Operator(&node).admits_anonymous_clients(), "{path}");
     }
 }
 
@@ -44,7 +44,7 @@ fn a_backup_of_a_closed_registry_without_keys_closes_another() {
 
     Operator(&fresh).run("restore FILE", &Operator(&node).backup()).expect("a restore");
 
-    assert!(!Operator(&fresh).admits_strangers());
+    assert!(!Operator(&fresh).admits_anonymous_clients());
 }
 
 #[test]

@@ -66,8 +66,8 @@ impl Operator<'_> {
     }
 
     /// Whether a client without credentials may write config entries.
-    pub(crate) fn admits_strangers(&self) -> bool {
-        let write = "/nacos/v1/cs/configs?dataId=of-a-stranger&group=G&content=1";
+    pub(crate) fn admits_anonymous_clients(&self) -> bool {
+        let write = "/nacos/v1/cs/configs?dataId=without-a-key&group=G&content=1";
         let status = http::request(self.0.nacos(), "POST", write, None).status;
         assert!([200, 403].contains(&status), "{status}");
         status == 200
