@@ -13,7 +13,7 @@ use rollcall_tests::access::Key;
 use rollcall_tests::releases::{
     PROBES, assert_exports, entries, node_options, read, releases_with, rollcall, stdout,
 };
-use rollcall_tests::{Certificates, Cluster, Options, Rollcall, eventually, http};
+use rollcall_tests::{Certificates, Cluster, Options, Registration, Rollcall, eventually, http};
 use serde_json::Value as Json;
 
 /// The recorded publishers never reconnect. With this setting they stay listed however slow the test host is.
@@ -334,12 +334,20 @@ fn a_recorded_lease_keeps_its_ttl_and_outlasts_the_other_publishers() {
         let node = Rollcall::on(node_options(1).set(GRACE.0, 100), folder.path());
         // The recorded switch stops all expiry.
         assert_eq!(http::get(node.addresses.meta, "/renewSwitch/data/enable").status, 200);
+        // A node extends the grace period until most publishers have returned.
+        let mut client = node.client();
+        for (number, host) in (0..11).flat_map(|it| [(it, 1), (it, 2), (it, 3)]) {
+            let service = format!("com.example.Service{number}");
+            let value = format!("10.0.1.{host}:12200");
+            let registration = Registration::new(&service, &format!("{service}-{value}"));
+            client.register_ok(&registration.version(2).publish(Some(&[value.as_str().into()])));
+        }
 
         let providers = |service: &str| {
             let list = http::get(node.addresses.session, &format!("/v1/services/{service}")).json();
             list["providers"].as_array().expect("a list").len()
         };
-        eventually("the Bolt publishers expire", || providers("com.example.Service1") == 0);
+        eventually("the other Bolt publishers expire", || providers("com.example.Service11") == 0);
         assert_eq!(providers(&service), 1, "{}", release.display());
     }
 }

@@ -439,7 +439,9 @@ def note_entries(it: Contents) -> None:
         fields = ("namespace", "group", "dataId")
         return urllib.parse.urlencode({field: row[field] for field in fields})
 
-    rows = it.note("/api/configs")["configs"]
+    # Unlike later releases, 0.6.0 does not list an entry that has only gray versions.
+    read = it.get if is_since(6) and not is_since(7) else it.note
+    rows = read("/api/configs")["configs"]
     if is_since(6):
         rows = rows + it.note("/api/configs/gray")["configs"]
     for row in rows:
