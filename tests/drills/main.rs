@@ -2,17 +2,14 @@
 #![forbid(unsafe_code)]
 
 mod data_centers;
-mod drafts_upgrade;
 mod ended_secrets;
 mod fleet;
 mod gray_release;
-mod gray_upgrade;
 mod guides;
 mod large_cluster;
 mod overload;
 mod percentage_release;
 mod persistent;
-mod roles_upgrade;
 mod sdks;
 mod shapes;
 mod upgrade;

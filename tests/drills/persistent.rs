@@ -174,7 +174,7 @@ fn kill_and_start(node: &mut Rollcall) {
 
 #[test]
 fn a_rolling_upgrade_and_a_rollback_keep_every_instance_listed() {
-    let (previous, cluster) = (previous_release::binary_0_7(), Cluster::new().full_size());
+    let (previous, cluster) = (previous_release::binary(), Cluster::new().full_size());
     let mut nodes = cluster.start_all_with(|_, it| it.with_nacos().with_binary(previous));
     let population = Population::register(&nodes, SERVICES_WITH_DEAD, 10);
     let added = start_provider(10);

@@ -1,8 +1,9 @@
-//! A rolling upgrade from 0.7.0 and a rollback to it, under real SDKs and clients that check versions.
+//! A rolling upgrade from the previous release and a rollback to it, under real SDKs and clients that check versions.
 //!
 //! Raw Bolt, gRPC, Nacos HTTP and `/v1` clients follow twelve changing services from node to node, and must never
 //! receive a lower version. Only an unchanged gRPC list may have an earlier time at the next node.
 
+mod stored;
 mod versions;
 
 use std::path::Path;
@@ -16,11 +17,11 @@ use versions::VersionCheck;
 #[test]
 fn a_rolling_upgrade_and_a_rollback_break_no_application_and_lower_no_version() {
     fleet::run_from(
-        previous_release::binary_0_7(),
+        previous_release::binary(),
         &[],
         &[
             ("upgrade", |fleet| roll(fleet, program::binary())),
-            ("rollback", |fleet| roll(fleet, previous_release::binary_0_7())),
+            ("rollback", |fleet| roll(fleet, previous_release::binary())),
         ],
     );
 }
