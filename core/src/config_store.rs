@@ -21,7 +21,7 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use crate::limits;
 
-pub use ids::{IdSelection, entry_id, older_entry_id};
+pub use ids::{IdSelection, entry_id};
 pub use import::{ImportPlan, ImportPolicy};
 pub use listen::{ListenKey, ListenRequest};
 pub use listeners::{

@@ -26,6 +26,5 @@ mod service_unit;
 pub mod shell;
 pub mod sofaregistry;
 pub mod status;
-mod support;
 pub(crate) mod table;
 pub mod top;

@@ -65,14 +65,6 @@ pub fn uses_tls(server: &str) -> bool {
     server.starts_with(DISCOVERY[1])
 }
 
-/// Splits off the reason by which a node before 0.11.0 reports an unreachable data center as its own
-/// degradation. Returns the text before it, and the names of the data centers.
-pub fn split_unreachable_reason(text: &str) -> Option<(&str, &str)> {
-    let start = text.strip_suffix(" is unreachable; serving its last known publishers")?;
-    let (before, names) = start.rsplit_once("data center ")?;
-    Some((before.trim_end_matches("; "), names))
-}
-
 impl Center {
     /// Creates a data center with the default options.
     pub fn new(name: Name, servers: Vec<Box<str>>) -> Self {
@@ -102,16 +94,6 @@ impl Center {
         }
         let options = serde_json::to_string(&self.options).expect("options have no map");
         format!("{servers},{options}").into()
-    }
-
-    /// Returns whether a stored value has options.
-    pub fn has_options(value: &str) -> bool {
-        value.contains(OPTIONS_START)
-    }
-
-    /// Returns whether any data center is stored with options.
-    pub fn any_has_options(settings: &MetaState) -> bool {
-        settings.values_in(STORE_GROUP).any(|(_, value)| Self::has_options(value))
     }
 
     /// Reads a stored value.
@@ -184,24 +166,6 @@ mod tests {
         let remove = MetaCommand::Remove { data_info_id: Center::id("west"), version: 2 };
         settings.apply(remove).expect("it is there");
         assert_eq!(Center::all(&settings), [east]);
-    }
-
-    #[test]
-    fn an_unreachable_center_is_no_reason_for_an_unhealthy_node() {
-        let reason = "data center a, b is unreachable; serving its last known publishers";
-        let node = |reasons: &[&str]| crate::membership::UnhealthyNode {
-            id: rollcall_protocol::model::names::NodeId(1),
-            name: "n1".into(),
-            address: "10.0.0.1:9614".into(),
-            is_ready: true,
-            is_down: false,
-            reasons: reasons.iter().map(|&it| it.to_owned()).collect(),
-        };
-
-        let mixed = node(&[&format!("disk full; {reason}"), reason, "clock skew"]);
-
-        assert_eq!(node(&[reason]).without_center_reasons(), None);
-        assert_eq!(mixed.without_center_reasons(), Some(node(&["disk full", "clock skew"])));
     }
 
     #[test]

@@ -20,7 +20,6 @@ pub mod config_store;
 pub mod consensus;
 mod difference;
 pub mod drained;
-pub mod features;
 pub mod leases;
 pub mod limits;
 pub mod membership;
@@ -161,8 +160,6 @@ impl MetaCommand {
     }
 
     /// The first link protocol that has the command. It selects the format of the files that store it.
-    ///
-    /// The leader does not check it. The proposing node refuses a [`features::StoredFeature`] that a member lacks.
     pub fn protocol(&self) -> u8 {
         match self {
             _ if self.layout() == EntryLayout::Extended => EXTENDED_RECORD_PROTOCOL,

@@ -52,13 +52,10 @@ pub(super) async fn run(links: Links) {
     }
 }
 
-/// Applies what any executor may have decided: this node's cluster id, its lowest protocol, or that a
-/// path is cut.
+/// Applies what any executor may have decided: this node's cluster id, or that a path is cut.
 pub(super) fn apply_decisions(link: &NodeLink) {
     link.verify_cluster();
-    if link.peer().protocol < link.local().lowest_protocol() {
-        link.end(LinkEnd::Outdated);
-    } else if link.is_cut() {
+    if link.is_cut() {
         link.end(LinkEnd::Cut);
     }
 }

@@ -105,7 +105,4 @@ pub(super) enum LinkEnd {
     /// A reload of the TLS files has ended the trust in the peer.
     #[error("{0}")]
     Distrusted(Distrust),
-    /// This node requires a later protocol version than the link has.
-    #[error("the peer runs an older release that cannot read this cluster's state: upgrade it")]
-    Outdated,
 }

@@ -69,18 +69,6 @@ impl LinkEndpoint {
         }
     }
 
-    /// Refuses the peers below this protocol version, and closes their links.
-    pub fn set_lowest_protocol(&self, lowest: u8) {
-        let previous = std::mem::replace(&mut lock(&self.identity).protocols.lowest, lowest);
-        if previous < lowest {
-            self.recheck_links();
-        }
-    }
-
-    pub(super) fn lowest_protocol(&self) -> u8 {
-        lock(&self.identity).protocols.lowest
-    }
-
     /// Sets the incarnation for future handshakes, after this running node was declared dead.
     pub fn set_incarnation(&self, incarnation: u64) {
         lock(&self.identity).incarnation = incarnation;

@@ -36,8 +36,8 @@ mod tests;
 pub use late_peers::LatePeers;
 pub use node::{
     AdminNode, AdvertisedBolt, ClusterFacts, ConfigStoreFacts, DiscoveryPreference,
-    LargeResponsePermit, NodeEntry, NodeFacts, NodePhase, OlderNodes, Pending, ProposalError,
-    ProposalOutcome, QueryError, RaftFacts, SlotFacts, check_supported,
+    LargeResponsePermit, NodeEntry, NodeFacts, NodePhase, Pending, ProposalError, ProposalOutcome,
+    QueryError, RaftFacts, SlotFacts,
 };
 pub use peer_query::{AdminPeerQuery, PeerError};
 use rollcall_cluster::link::Roles;

@@ -23,7 +23,6 @@ use rollcall_io::tls::TlsClientFiles;
 use rollcall_meta_core::cluster::NodeRecord as Listed;
 use rollcall_meta_core::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
 use rollcall_meta_core::consensus::NotCommitted;
-use rollcall_meta_core::features::StoredFeature;
 use rollcall_meta_core::membership::{AbsentNode, Shortfall, UnhealthyNode};
 use rollcall_meta_core::state::OversizedSetting;
 use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
@@ -350,30 +349,12 @@ impl ClusterFacts {
         ))
     }
 
-    /// Refuses a feature while a member, or a former one that is expected back, would not know it.
-    pub fn check_supported(&self, feature: StoredFeature) -> Result<(), OlderNodes> {
-        let (major, minor) = feature.first_release();
-        let nodes = self.nodes.iter().chain(self.absent.iter().map(|it| &it.node));
-        let older = nodes.filter(|it| !Release::parse(it.release()).is_at_least(major, minor));
-        let older = Vec::from_iter(older.map(|it| format!("{} runs {}", it.name, it.release())));
-        if older.is_empty() { Ok(()) } else { Err(OlderNodes { feature, nodes: older.join(", ") }) }
-    }
-
     /// The name of a member, or of a former member that is expected back.
     pub(crate) fn name_of(&self, id: NodeId) -> Option<&Name> {
         let absent = self.absent.iter().map(|it| &it.node);
         let mut nodes = self.nodes.iter().chain(absent);
         nodes.find(|it| it.id == id).map(|it| &it.name)
     }
-}
-
-/// Refuses the features that some node of the cluster would not know.
-pub fn check_supported(
-    node: &dyn AdminNode,
-    features: impl IntoIterator<Item = StoredFeature>,
-) -> Result<(), OlderNodes> {
-    let check = |feature| node.cluster().map_or(Ok(()), |it| it.check_supported(feature));
-    features.into_iter().try_for_each(check)
 }
 
 /// How messages refer to a node: `n3 (10.0.0.3:9610)`.
@@ -428,17 +409,6 @@ impl fmt::Display for QueryError {
 
 impl std::error::Error for QueryError {}
 
-/// The nodes that keep a cluster from storing a feature.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{}, but {nodes}; finish the upgrade, and use `rollcall forget` for a node that will not return",
-    .feature.requirement()
-)]
-pub struct OlderNodes {
-    feature: StoredFeature,
-    nodes: String,
-}
-
 /// Why a command is not confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposalError {
@@ -448,9 +418,6 @@ pub enum ProposalError {
     /// The command was not proposed, because a part of it is too large.
     #[error("{0}")]
     Oversized(OversizedSetting),
-    /// The command was not proposed, because some nodes would misread it.
-    #[error("{0}")]
-    OlderNodes(OlderNodes),
     /// The command could not be persisted, for the given reason, and was not applied.
     #[error("{0}")]
     NotStored(String),
@@ -502,7 +469,7 @@ pub(super) fn split_refusal<T>(
         Err(ProposalError::NotCommitted(why)) => {
             Err(ApiError::Unavailable { why: why.to_string() })
         }
-        Err(error @ (ProposalError::ReplacedChange | ProposalError::OlderNodes(_))) => {
+        Err(error @ ProposalError::ReplacedChange) => {
             Err(ApiError::Conflict { why: error.to_string() })
         }
         Err(ProposalError::NoResponse(error)) => Err(error.into()),

@@ -51,28 +51,8 @@ pub enum AdminPeerQuery {
     Catalog(CatalogPeerQuery),
     /// A query about the history of changes.
     History(HistoryQuery),
-    /// A query for a key without an admin role. Since link protocol 13.
+    /// A query for a key without an admin role.
     Scoped(Arc<ServiceScope>, ScopedQuery),
-}
-
-impl AdminPeerQuery {
-    /// Whether a node with this link protocol lacks the query.
-    pub fn is_unknown_to(&self, protocol: u8) -> bool {
-        const CUT_OFFS_PROTOCOL: u8 = 10;
-        const LISTENS_PROTOCOL: u8 = 13;
-        const SCOPES_PROTOCOL: u8 = 13;
-        const CENTERS_PROTOCOL: u8 = 14;
-        match self {
-            Self::Console(Survey::Centers) | Self::Operator(OperatorQuery::CenterIdentities(_)) => {
-                protocol < CENTERS_PROTOCOL
-            }
-            Self::Overrides(OverrideQuery::Failovers(_)) => protocol < CENTERS_PROTOCOL,
-            Self::Console(Survey::CutOffs(_)) => protocol < CUT_OFFS_PROTOCOL,
-            Self::Console(Survey::Listens(_)) => protocol < LISTENS_PROTOCOL,
-            Self::Scoped(..) => protocol < SCOPES_PROTOCOL,
-            _ => false,
-        }
-    }
 }
 
 /// Why a request to another node has no response.
@@ -138,7 +118,7 @@ pub enum OverrideQuery {
     /// Like `Publishers`, to a replica.
     ReplicatedPublishers(DataInfoId, Option<InstanceAddress>),
     /// To a session node: the services that have failed over there, or one of them with its remote
-    /// instances. Since link protocol 14.
+    /// instances.
     Failovers(Option<DataInfoId>),
 }
 
@@ -158,7 +138,6 @@ pub enum OperatorQuery {
     /// To a session node: the nodes of other data centers that have the role with this name.
     CenterNodes(String),
     /// To a session node: the identity of the server at each of these addresses of other data centers.
-    /// Since link protocol 14.
     CenterIdentities(Vec<Box<str>>),
 }
 
@@ -197,11 +176,11 @@ pub enum Survey {
     ServiceFrom(DataInfoId, usize),
     /// The first listeners of an entry in sorted order, or those that follow a position.
     ListenersAfter(ConfigKey, Option<(ListenerState, SocketAddr)>),
-    /// The clients that this change of the keys would cut off. Since link protocol 10.
+    /// The clients that this change of the keys would cut off.
     CutOffs(KeyEdits),
-    /// The listens of a config entry or of an address. Since link protocol 13.
+    /// The listens of a config entry or of an address.
     Listens(ListenSelection),
-    /// The reports of all cores about the other data centers. Since link protocol 14.
+    /// The reports of all cores about the other data centers.
     Centers,
 }
 

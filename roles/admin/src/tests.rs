@@ -14,7 +14,6 @@ mod import;
 mod members;
 mod meta;
 mod nacos;
-mod older_nodes;
 mod peers;
 mod pressure;
 mod requests;

@@ -74,9 +74,8 @@ impl UserCopier {
 
     fn copy(&mut self, job: &ImportJob<'_>, tables: &UserTables, keys: &Keys<'_>) -> Fallible {
         self.forget_dropped(job, tables);
-        let stored = self.roles.read(job, tables)?;
-        let mut held =
-            stored.as_ref().map(|it| roles::expected(job, tables, it)).unwrap_or_default();
+        let stored = roles::read(job)?;
+        let held = roles::expected(job, tables, &stored);
         let mut early = BTreeMap::new();
         for (name, user) in &tables.users {
             // An administrator's key holds all permissions, whatever becomes of the roles.
@@ -86,15 +85,13 @@ impl UserCopier {
                 early.insert(name, request);
             }
         }
-        if let Some(stored) = &stored {
-            let current = job.target.keys()?;
-            if current.is_empty() && !job.args.dry_run {
-                return Ok(());
-            }
-            held = self.roles.copy(job, tables, stored, &current)?;
-            if self.done_at.is_none() && !job.args.dry_run {
-                explain_administrators(tables, stored, &current);
-            }
+        let current = job.target.keys()?;
+        if current.is_empty() && !job.args.dry_run {
+            return Ok(());
+        }
+        let held = self.roles.copy(job, tables, &stored, &current)?;
+        if self.done_at.is_none() && !job.args.dry_run {
+            explain_administrators(tables, &stored, &current);
         }
         for (name, user) in &tables.users {
             let request = tables.request(name, user, &held);
@@ -103,7 +100,7 @@ impl UserCopier {
                 self.copy_user(job, name, &request, exists)?;
             }
         }
-        self.roles.finish(job, tables, &stored.unwrap_or_default())?;
+        self.roles.finish(job, tables, &stored)?;
         remove_dropped(job, tables, keys)
     }
 

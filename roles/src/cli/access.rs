@@ -32,7 +32,6 @@ impl CommandClient {
         change: &ChangeArgs,
     ) -> Result<Output, Error> {
         let body = file.map(password_body).transpose()?.unwrap_or_default();
-        self.check_permissions(permissions)?;
         let (anyway, permissions) = (change.anyway, permission_query(permissions));
         let query = format!("name={}{permissions}&anyway={anyway}", escaped(name));
         if change.dry_run {

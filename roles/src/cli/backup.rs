@@ -14,7 +14,6 @@ use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::output::{Output, warn};
 use rollcall_core::limits;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AccessRole};
-use rollcall_meta_core::features::StoredFeature;
 use rollcall_meta_core::overrides::is_override_id;
 use rollcall_protocol::encoding::saved_text;
 use rollcall_protocol::model::names::DataInfoId;
@@ -95,7 +94,6 @@ pub fn run_restore(client: &CommandClient, args: &RestoreArgs) -> Result<Output,
     if selected.is_empty() && !args.dry_run {
         return Ok(restore_file(client, file, args)?);
     } else if selected.is_empty() {
-        check_features(client, &file.settings)?;
         let entries = RestoredEntries::check(client, file.configs)?;
         return Ok(preview::dry_run(client, Some(&file.settings), &entries, args)?);
     }
@@ -113,7 +111,6 @@ fn restore_file(
     file: BackupFile,
     args: &RestoreArgs,
 ) -> Result<Output, StatusError> {
-    check_features(client, &file.settings)?;
     let entries = RestoredEntries::check(client, file.configs)?;
     let query = RestoreQuery::new(&file.settings, args);
     let preview = preview::warn_about_secrets(client, &file.settings, &query)?;
@@ -132,18 +129,6 @@ fn restore_file(
         report += &format!(" and {count}");
     }
     Ok(Output::line(report))
-}
-
-/// Fails before the first request of a restore if the cluster would refuse a setting in a later one.
-fn check_features(client: &CommandClient, sections: &Sections) -> Result<(), StatusError> {
-    let used = Vec::from_iter(sections.values().flatten().filter_map(|value| {
-        let [name, instance, group, data] = ["dataId", "instanceId", "group", "data"]
-            .map(|it| value[it].as_str().unwrap_or_default());
-        StoredFeature::of_value(&DataInfoId::new(name, instance, group), data)
-    }));
-    // Roles are in the first request.
-    let later = [StoredFeature::CenterOptions, StoredFeature::DraftsAndPercentages].into_iter();
-    later.filter(|it| used.contains(it)).try_for_each(|it| client.check_support(it))
 }
 
 /// Reads a file and prints its warnings.

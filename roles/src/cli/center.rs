@@ -3,7 +3,6 @@
 use rollcall_base::admin_api::settings::{CenterHealth, CenterList, RemoteCenter};
 use rollcall_base::admin_client::{Error as StatusError, escaped};
 use rollcall_base::output::Output;
-use rollcall_meta_core::features::StoredFeature;
 
 use crate::cli::args::CenterAddArgs;
 use crate::cli::client::CommandClient;
@@ -41,26 +40,19 @@ impl CommandClient {
             format!("/api/centers/add?name={}&servers={}", escaped(name), escaped(servers));
         path.extend(failover.iter().map(|pattern| format!("&failover={}", escaped(pattern))));
         path.extend(no_failover.then_some("&noFailover=true"));
-        if !failover.is_empty() {
-            self.check_support(StoredFeature::CenterOptions)?;
-        }
-        let mut lines = vec![format!("Set the addresses of data center {name} to {servers}")];
-        // A node before 0.11.0 sends no data.
-        if let data @ Some(_) = self.post_for_data(&path, "")? {
-            let center: RemoteCenter = self.data(data)?;
-            lines.push(failover_line(&center));
-            lines.extend(center.is_paused.then(|| {
-                format!("Data center {name} is paused until `rollcall center resume {name}`")
-            }));
-        }
+        let center: RemoteCenter = self.data(self.post_for_data(&path, "")?)?;
+        let mut lines = vec![
+            format!("Set the addresses of data center {name} to {servers}"),
+            failover_line(&center),
+        ];
+        lines.extend(center.is_paused.then(|| {
+            format!("Data center {name} is paused until `rollcall center resume {name}`")
+        }));
         Ok(Output::lines(lines))
     }
 
     /// Stops using a remote data center, or uses it again.
     pub fn pause_center(&self, name: &str, pause: bool) -> Result<Output, StatusError> {
-        if pause {
-            self.check_support(StoredFeature::CenterOptions)?;
-        }
         let word = if pause { "pause" } else { "resume" };
         let data =
             self.post_for_data(&format!("/api/centers/{word}?name={}", escaped(name)), "")?;

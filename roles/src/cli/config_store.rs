@@ -124,22 +124,8 @@ fn request(
         {
             Err(StatusError::Refused(why))
         }
-        Some(why) if is_from_older_release(response.status, &why, route) => {
-            Err(StatusError::Refused(format!(
-                "{} runs a release without percentages; nothing was changed; upgrade all nodes",
-                client.address
-            )))
-        }
         _ => response.accept(client, &path),
     }
-}
-
-/// Whether a refusal shows that the node does not know percentages. Every release refuses unknown fields and
-/// parameters, so none publishes such content to all clients.
-fn is_from_older_release(status: u16, why: &str, route: &str) -> bool {
-    status == 400
-        && (why.contains("unknown field `grayPercent`")
-            || why.contains("unknown parameter") && route.contains("grayPercent="))
 }
 
 /// Takes the content from an entry that is no item of a list.

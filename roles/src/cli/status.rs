@@ -8,7 +8,6 @@ use rollcall_base::admin_api::cluster::{
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::output::Output;
 use rollcall_base::process::release::Release;
-use rollcall_meta_core::centers::split_unreachable_reason;
 
 use crate::cli::client::CommandClient;
 use crate::cli::table::table;
@@ -32,24 +31,7 @@ impl Deref for ClusterStatus {
 /// Fetches the status from a node.
 pub fn fetch(node: &CommandClient) -> Result<ClusterStatus, StatusError> {
     let json = node.request("GET", "/api/cluster", "")?;
-    let mut view = node.parse(&json)?;
-    separate_center_faults(&mut view);
-    Ok(ClusterStatus { view, json })
-}
-
-/// A node before 0.11.0 counts an unreachable data center among the faults of its own cluster.
-fn separate_center_faults(view: &mut ClusterView) {
-    let ClusterView { faults, center_problems, .. } = view;
-    let count = faults.len();
-    faults.retain(|fault| match split_unreachable_reason(fault) {
-        Some((before, names)) if before.is_empty() || before.ends_with(" is degraded: ") => {
-            let line = format!("{names}: unreachable");
-            center_problems.extend((!center_problems.contains(&line)).then_some(line));
-            false
-        }
-        _ => true,
-    });
-    view.healthy |= count > 0 && view.faults.is_empty();
+    Ok(ClusterStatus { view: node.parse(&json)?, json })
 }
 
 impl ClusterStatus {
@@ -298,21 +280,6 @@ pub(super) mod tests {
 
         assert_eq!(status.faults(), ["node a (10.0.0.1:9614) is unready: isolated"]);
         assert!(status.summary().as_str().contains("\nDegraded mode: isolated"));
-    }
-
-    #[test]
-    fn an_unreachable_data_center_that_an_earlier_release_reports_is_no_fault() {
-        let reason = "data center west is unreachable; serving its last known publishers";
-        let [only, mixed] = ["", "the disk is full; "]
-            .map(|other| format!("node a (10.0.0.1:9614) is degraded: {other}{reason}"));
-        for (faults, is_healthy) in [(json!([only, reason]), true), (json!([only, mixed]), false)] {
-            let mut status = status_with(json!({"healthy": false, "faults": faults}));
-
-            separate_center_faults(&mut status.view);
-
-            assert_eq!((status.healthy, status.blockers().is_empty()), (is_healthy, is_healthy));
-            assert_eq!(status.center_problems, ["west: unreachable"]);
-        }
     }
 
     #[test]

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use rollcall_meta_core::auth::AccessKey;
 use rollcall_tests::program::signal;
 use rollcall_tests::{Cli, Options, Rollcall};
 use serde_json::json;
@@ -301,26 +300,6 @@ fn an_error_status_fails_every_command() {
 }
 
 #[test]
-fn a_node_that_would_ignore_the_permission_to_propose_is_not_sent_it() {
-    let key = json!({"dataId": "a", "instanceId": "DEFAULT_INSTANCE_ID", "group": AccessKey::id("a").group(),
-        "data": r#"{"publish":[],"subscribe":[],"propose_config":["*"],"born_ms":1}"#});
-    let file = tempfile::NamedTempFile::new().expect("a temporary file");
-    std::fs::write(&file, json!({"values": [key]}).to_string()).expect("a writable file");
-    let path = file.path().display();
-    for line in [
-        "access add-key a --propose-config *",
-        "access add-key a --propose-config * --dry-run",
-        &format!("access add-key a --propose-config * --password-file {path}"),
-        "access add-role a --propose-config *",
-        &format!("restore {path}"),
-    ] {
-        let mock = Mock::start(vec![response(404, ""), ok(SUCCESS)]);
-
-        assert_refused(line, &run(line, mock.address, None), "", "need 0.12.0 or later");
-    }
-}
-
-#[test]
 fn a_failure_with_status_200_fails_every_command() {
     let with_results = r#"{"success":false,"message":7,"ready":true,"troubles":[],"healthy":true,"faults":[],"runtime":"epoll","warnings":[],
         "nodes":[],"version":"1","providers":[]}"#;
@@ -363,23 +342,6 @@ fn a_confirmation_without_its_result_is_an_error() {
         for line in ["access add-key orders", "meta recover --yes", "backup", "show shop"] {
             assert_refused(line, &run(line, mock.address, None), "", "unexpected response");
         }
-    }
-}
-
-#[test]
-fn a_percentage_for_an_older_node_fails_with_the_cause() {
-    for (line, message) in [
-        (
-            "start a 1",
-            "the body is not valid: unknown field `grayPercent`, expected one of `content`",
-        ),
-        ("widen a", "unknown parameter; this path takes namespace, group, dataId, betaIps"),
-    ] {
-        let refusal = json!({"success": false, "message": message}).to_string();
-        let mock = Mock::start(vec![response(400, &refusal), ok(SUCCESS)]);
-        let line = format!("config gray {line} --percent 10");
-
-        assert_refused(&line, &run(&line, mock.address, None), "", "a release without percentages");
     }
 }
 

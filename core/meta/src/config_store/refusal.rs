@@ -14,6 +14,8 @@ pub const RECORD_PROTOCOL: u8 = 9;
 /// The first link protocol whose nodes can read drafts, percentages and approvals.
 pub const EXTENDED_RECORD_PROTOCOL: u8 = 15;
 
+const UNPREPARED: &str = "the config store is not prepared for this change yet; retry";
+
 /// The number of entries that a command added, changed or removed, or why it was refused.
 pub type ConfigResult = Result<usize, ConfigRefusal>;
 
@@ -44,15 +46,9 @@ pub enum ConfigRefusal {
         /// The limit in bytes.
         limit: usize,
     },
-    /// From a leader of release 0.5.0: the cluster has no entries yet, and some nodes may be unable to
-    /// read them.
-    #[error(
-        "config entries cannot be stored until every node of the cluster supports them: {nodes}"
-    )]
-    NotSupportedByAllNodes {
-        /// Those nodes, and the remedy for each.
-        nodes: String,
-    },
+    /// Only in the stored results of batches.
+    #[error("{UNPREPARED}")]
+    NotSupportedByAllNodes { nodes: String },
     /// The node's configuration does not allow writes.
     #[error("config entries cannot be changed on this node: [nacos] config_api is false")]
     Disabled,
@@ -64,19 +60,12 @@ pub enum ConfigRefusal {
         /// The limit in bytes.
         limit: usize,
     },
-    /// From a leader of release 0.5.0: the change needs upgraded settings, which some nodes may be
-    /// unable to read.
-    #[error("this change needs Rollcall 0.5 or later on every node of the cluster: {nodes}")]
-    NotUpgraded {
-        /// Those nodes, and the remedy for each.
-        nodes: String,
-    },
-    /// The cluster has no gray versions yet, and has not been prepared for them.
-    #[error("gray releases need Rollcall 0.6 or later on every node of the cluster: {nodes}")]
-    GrayNotSupported {
-        /// Those nodes, and the remedy for each.
-        nodes: String,
-    },
+    /// Only in the stored results of batches.
+    #[error("{UNPREPARED}")]
+    NotUpgraded { nodes: String },
+    /// The write has arrived before [`crate::MetaCommand::UseRecords`].
+    #[error("{UNPREPARED}")]
+    GrayNotSupported { nodes: String },
     /// The entry has the maximum number of gray versions.
     #[error("the config entry has reached the limit of {limit} gray versions; stop one first")]
     TooManyGrayVersions {
@@ -84,7 +73,7 @@ pub enum ConfigRefusal {
         limit: usize,
     },
     /// The write has arrived before [`crate::MetaCommand::UseExtendedRecords`].
-    #[error("the cluster has not been prepared for drafts and percentages yet; retry")]
+    #[error("{UNPREPARED}")]
     NotExtended,
     /// A percentage can only be raised.
     #[error(
@@ -116,9 +105,10 @@ pub enum ConfigRefusal {
         /// The maximum size.
         limit: usize,
     },
-    /// Some nodes could not read the command. This refusal never leaves the node that proposes it.
+    /// Unused. It holds an index of link protocol 16.
     #[error("{why}")]
-    OlderNodes { why: String },
+    #[serde(rename = "OlderNodes")]
+    Retired { why: String },
 }
 
 /// The drafts that share a limit.

@@ -142,18 +142,10 @@ fn record(settings: &MetaState, importer: Option<String>) -> MetaCommand {
 }
 
 fn is_temporary(refusal: &ClusterRefusal) -> bool {
-    use ConfigRefusal::{
-        GrayNotSupported, NotExtended, NotSupportedByAllNodes, NotUpgraded, OlderNodes,
-    };
+    use ConfigRefusal::{GrayNotSupported, NotExtended};
     matches!(
         refusal,
-        ClusterRefusal::Admin(MetaRefusal::Config(
-            NotSupportedByAllNodes { .. }
-                | NotUpgraded { .. }
-                | GrayNotSupported { .. }
-                | NotExtended
-                | OlderNodes { .. }
-        ))
+        ClusterRefusal::Admin(MetaRefusal::Config(GrayNotSupported { .. } | NotExtended))
     )
 }
 

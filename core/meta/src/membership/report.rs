@@ -12,7 +12,6 @@ use super::event::Action;
 use super::failover_room::{FailoverRoom, NodeMemory};
 use super::health::{Health, Problem};
 use super::steady_clock::{SteadyTime, Streak};
-use crate::centers::split_unreachable_reason;
 use crate::cluster::{ClusterState, NodeRecord};
 use crate::cluster_settings::ConfiguredSettings;
 use crate::consensus::LogIndex;
@@ -110,14 +109,6 @@ pub struct UnhealthyNode {
 }
 
 impl UnhealthyNode {
-    /// The entry without the reasons that concern only a remote data center, if another one remains.
-    pub fn without_center_reasons(&self) -> Option<Self> {
-        let own =
-            self.reasons.iter().map(|it| split_unreachable_reason(it).map_or(&**it, |it| it.0));
-        let reasons = Vec::from_iter(own.filter(|it| !it.is_empty()).map(str::to_owned));
-        (!reasons.is_empty()).then(|| Self { reasons, ..self.clone() })
-    }
-
     /// The entry of a former member that is down.
     pub fn down(node: &NodeRecord) -> Self {
         Self {

@@ -102,23 +102,3 @@ fn another_name_or_generation_is_not_a_foreign_cluster_id() {
         }
     });
 }
-
-#[test]
-fn a_peer_below_the_lowest_protocol_has_no_link_until_that_is_lowered() {
-    run(|| async {
-        let oldest = ProtocolRange::SUPPORTED.lowest;
-        let old = TestLinkNode::custom(1, LinkPurpose::PRESENCE, |identity| {
-            identity.protocols.highest = oldest;
-        });
-        let new = TestLinkNode::custom(2, LinkPurpose::PRESENCE, |_| {});
-        old.connect_to(&new);
-        new.reaches(1).await;
-
-        new.local.set_lowest_protocol(oldest + 1);
-        let table = new.local.link_table();
-        until(|| table.counts().refused["version"] > 0 && new.links.all().is_empty()).await;
-
-        new.local.set_lowest_protocol(oldest);
-        new.reaches(1).await;
-    });
-}

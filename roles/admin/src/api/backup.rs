@@ -20,7 +20,6 @@ use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::{AccessKey, AccessRole, AdminRole, closed, public_value};
 use rollcall_meta_core::cluster_settings::is_record;
 use rollcall_meta_core::config_store::{ConfigCommand, ConfigStore, ConfigWrite};
-use rollcall_meta_core::features::StoredFeature;
 use rollcall_meta_core::overrides::is_override_id;
 use rollcall_meta_core::{MetaCommand, MetaState, OffApp, OffClient, Switch, replicas_id};
 use rollcall_protocol::model::names::DataInfoId;
@@ -30,7 +29,7 @@ use super::{ApiCall, chunked, meta, openness};
 use crate::auth::audit::with_detail;
 use crate::config_store::import::audit_detail;
 use crate::config_store::record::{self, ConfigRecord};
-use crate::node::{AdminNode, check_supported, split_refusal};
+use crate::node::{AdminNode, split_refusal};
 use crate::operations::access::{AccessError, AccessWriter, ChangeOptions, temporary_key};
 use crate::operations::config_checks::warnings;
 use crate::operations::settings;
@@ -75,7 +74,7 @@ impl Backup {
         let Some(values) = &mut self.values else {
             return Ok(Vec::new());
         };
-        // An earlier release includes the temporary key in a backup.
+        // A backup of an earlier release can have the temporary key.
         values.retain(|it| !temporary_key::is_stored_in(&it.id(), &it.data));
         let skipped_keys = std::mem::take(&mut self.skipped_keys);
         Ok(if revives { Vec::new() } else { ended::skip(state, values, skipped_keys) })
@@ -232,11 +231,6 @@ async fn try_restore(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespons
     let skipped = backup.skip_ended(&node.meta(), call)?;
     let saved_keys = backup.is_whole().then(|| backup.keys());
     let commands = commands(node, call, backup)?;
-    // Nothing is restored if a part of the request cannot be.
-    let of_entries = entries.iter().filter_map(|it| StoredFeature::of_layout(it.layout()));
-    let features = commands.iter().filter_map(StoredFeature::of_command).chain(of_entries.take(1));
-    check_supported(node, features)
-        .map_err(|older| ApiError::Conflict { why: older.to_string() })?;
     let mut notes = Vec::new();
     if let Some(keys) = saved_keys {
         let retained = retained::find(&node.meta(), &keys, &skipped, &commands, node.wall_ms());
@@ -373,7 +367,7 @@ fn commands(
             other_holders.insert(value.data_id, value.roles);
         }
         let before = state.provided(&id);
-        // Each cluster has its own records, but an earlier release includes them in a backup.
+        // Each cluster has its own records, but a backup of an earlier release can have them.
         if is_record(&id) || before.is_some_and(|it| it.value.as_deref() == Some(&*value.data)) {
             continue;
         }

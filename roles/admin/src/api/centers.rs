@@ -17,12 +17,11 @@ use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::{Pattern, Permission};
 use rollcall_meta_core::centers::Center;
-use rollcall_meta_core::features::StoredFeature;
 use rollcall_meta_core::{MetaCommand, MetaRefusal, MetaState};
 use serde_json::json;
 
 use super::{ApiCall, meta, openness, patterns};
-use crate::node::{AdminNode, ProposalError, check_supported};
+use crate::node::{AdminNode, ProposalError};
 use crate::operations::settings;
 use crate::queries::survey;
 
@@ -130,12 +129,9 @@ async fn store(
     let stored = RefCell::new(None);
     let changed = settings::change(node, |state| {
         let all = Center::all(state);
-        Ok(decide(&all).and_then(|center| {
-            let command = put(state, &center);
-            check_supported(node, StoredFeature::of_command(&command))
-                .map_err(|older| older.to_string())?;
+        Ok(decide(&all).map(|center| {
             stored.replace(Some(json!(describe(&center, &all))));
-            Ok(Some(command))
+            Some(put(state, &center))
         }))
     });
     Ok(match changed.await? {

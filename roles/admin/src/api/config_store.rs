@@ -250,7 +250,7 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     // The report compares the entries with those of this node.
     settings::require_current(node).await?;
     match call.params.boolean("restore")? {
-        Some(true) => reviews::check_restore(node, call.admin_role)?,
+        Some(true) => reviews::check_restore(call.admin_role)?,
         _ => reviews::exclude(&mut records)?,
     }
     let default_aliases = resolve_namespaces(node, call, &mut records);

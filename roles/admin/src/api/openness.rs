@@ -74,11 +74,10 @@ pub(super) fn fail_midway(
     error: AccessError,
     done: &AccessOutcome,
 ) -> Result<HttpResponse, ApiError> {
-    match error {
-        AccessError::OlderNodes(_) => Err(error.into()),
-        _ if done.warnings.is_empty() => fail(error),
-        _ => Ok(reply::refused(&format!("{}; {}", explain(&error), done.warnings.join("; ")))),
+    if done.warnings.is_empty() {
+        return fail(error);
     }
+    Ok(reply::refused(&format!("{}; {}", explain(&error), done.warnings.join("; "))))
 }
 
 /// The response to a change that has affected this many connections of the node.

@@ -1,6 +1,6 @@
 //! The handlers of the session port (9603), which show registrations and connections.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -59,8 +59,6 @@ struct DigestStyle {
     is_for_peer: bool,
     /// This node's Bolt address in the format of 6.x.
     session: Value,
-    /// The ids of the persistent instances in the response. During an upgrade, a session has them too.
-    persistent_ids: BTreeSet<String>,
 }
 
 impl DigestStyle {
@@ -72,7 +70,6 @@ impl DigestStyle {
             format: facts.sofa_format,
             is_for_peer: false,
             session: format::v6_url(&host, facts.bolt.port()),
-            persistent_ids: BTreeSet::new(),
         }
     }
 
@@ -88,9 +85,6 @@ impl DigestStyle {
                 let ip = ip.and_then(|ip| ip.parse().ok());
                 ip.is_none_or(|ip| self.shows_subscribers(node, ip))
             });
-        }
-        if let Some(Value::Array(publishers)) = response.get_mut("PUB") {
-            publishers.retain(|row| !self.persistent_ids.contains(register_id(row)));
         }
         if !self.shows_ids {
             shape::redact_ids(response);
@@ -115,14 +109,12 @@ pub(crate) async fn by_data_info_id(
         return Ok(typed(JSON, "{}"));
     }
     check_addresses(&**node, &id)?;
-    let (mut style, mut remote) = (DigestStyle::of(&**node, call), Vec::new());
+    let (style, mut remote) = (DigestStyle::of(&**node, call), Vec::new());
     if kinds.publishers {
         let rows = persistent_rows(&**node, &id).await?;
-        let ids = rows.iter().map(|row| register_id(row).to_owned()).collect();
         let mut response = serde_json::json!({ "PUB": rows });
         style.apply(&**node, &mut response, &node.facts().bolt.to_string());
         remote.push(response);
-        style.persistent_ids = ids;
     }
     for (address, mut response) in remote_registrations(&**node, Reach::Cluster, kinds, &id).await?
     {
@@ -130,10 +122,6 @@ pub(crate) async fn by_data_info_id(
         remote.push(response);
     }
     registrations(node, kinds, Selection::DataInfoId(id), remote, style).await
-}
-
-fn register_id(row: &Value) -> &str {
-    row["registerId"].as_str().unwrap_or_default()
 }
 
 /// The persistent instances of a service. No session has them, so they are read from its list.
@@ -185,7 +173,6 @@ pub(super) async fn of_service(
         format: SofaFormat::V5,
         is_for_peer: true,
         session: Value::Null,
-        persistent_ids: BTreeSet::new(),
     };
     registrations(node, kinds, Selection::DataInfoId(id), Vec::new(), style).await
 }
@@ -253,10 +240,7 @@ async fn registrations(
             let query = |after| Query::Publishers { selection: of.clone(), after };
             let before = format!("{separator}\"PUB\":[");
             let write = async |out: &mut RowResponse, row| write_publisher(out, row, session).await;
-            let is_shown = |row: &SharedPublisher| {
-                !style.persistent_ids.contains(&row.publisher.register_id.to_string())
-            };
-            let rows = out.filtered_rows(&before, query, is_shown, write);
+            let rows = out.rows(&before, query, write);
             close_list(rows.await?, others("PUB"), &before, out, separator).await;
         }
         out.raw("}").await;

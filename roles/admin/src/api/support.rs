@@ -1,20 +1,13 @@
-//! Reports whether the cluster can store a feature. Commands ask first, because a node of an earlier
-//! release would ignore their parameters.
+//! Reports that the cluster can store roles, drafts and the options of data centers.
 
-use rollcall_base::admin_api::access::RoleSupport;
-use rollcall_base::http::reply::{self, ApiError};
+use rollcall_base::http::reply;
 use rollcall_io::http::HttpResponse;
-use rollcall_meta_core::features::StoredFeature;
+use serde_json::json;
 
 use super::ApiCall;
-use crate::node::{AdminNode, check_supported};
+use crate::node::AdminNode;
 
-/// `/api/centers/support` and `/api/configs/drafts/support`.
-pub(crate) async fn show(
-    node: &dyn AdminNode,
-    _: &ApiCall,
-    feature: StoredFeature,
-) -> Result<HttpResponse, ApiError> {
-    let refusal = check_supported(node, [feature]).err();
-    Ok(reply::json(&RoleSupport { refusal: refusal.map(|it| it.to_string()) }))
+/// `/api/access/roles/support`, `/api/centers/support` and `/api/configs/drafts/support`.
+pub(crate) async fn show(_: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+    reply::json(&json!({ "refusal": null }))
 }

@@ -12,13 +12,12 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::config_store::{ConfigEntry, ConfigStore, memory_for_new_entries};
-use rollcall_meta_core::features::StoredFeature;
 use rollcall_meta_core::namespaces::{self, UnusableId};
 use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 
 use super::{ConfigEditor, invalid};
 use crate::auth::config_store_rights::ConfigRights;
-use crate::node::{AdminNode, check_supported};
+use crate::node::AdminNode;
 use crate::operations::{namespace_reuse, settings};
 use writer::ImportWriter;
 
@@ -56,8 +55,6 @@ impl CheckedImport {
                 return Err(invalid(format!("config entry {entry} is repeated")));
             }
         }
-        let feature = entries.iter().find_map(|it| StoredFeature::of_layout(it.layout()));
-        check_supported(node, feature).map_err(|it| ApiError::Conflict { why: it.to_string() })?;
         let memory_limit = node.facts().configs.memory_limit;
         let store = node.meta().configs().clone();
         let report = report(&store, rights, memory_limit, &entries, on_conflict);

@@ -263,7 +263,7 @@ pub(crate) async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup
         @if gray_count > 0 { p.notice role="alert" {
             (sentence!(if gray_count == 1 { "entry.stops_one" } else { "entry.stops_many" }, count = gray_count))
         } }
-        p { (sentence!("entry.delete_effects", advice = undo_advice(context))) }
+        p { (sentence!("entry.delete_effects", advice = text("entry.can_restore"))) }
         @if context.configs.may_write(&key) {
             form method="post" action=(target) {
                 button.grave { (text("entry.delete")) }
@@ -271,13 +271,6 @@ pub(crate) async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup
             }
         } @else { (permission_notice(context, Permission::WriteConfig)) }
     } })
-}
-
-fn undo_advice(context: &PageContext<'_>) -> &'static str {
-    match context.node.meta().is_upgraded() {
-        true => text("entry.can_restore"),
-        false => text("entry.cannot_restore"),
-    }
 }
 
 /// The page that answers a form.

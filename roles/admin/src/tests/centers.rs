@@ -29,20 +29,6 @@ fn stored(node: &FakeNode, name: &str) -> Center {
     Center::parse(name, node.meta.borrow().value(&Center::id(name)).expect("a center"))
 }
 
-/// Puts the node into a cluster whose other node runs this release.
-fn join(node: &FakeNode, release: &str) {
-    let mut cluster = fake::two_nodes();
-    cluster.nodes[1].version = release.into();
-    node.cluster.replace(Some(cluster));
-}
-
-fn backup_of(center: &Center) -> String {
-    let id = Center::id(&center.name);
-    let value = json!({ "dataId": id.data_id(), "instanceId": id.instance_id(), "group": id.group(), "data": &*center.value() });
-    json!({ "values": [{ "dataId": "a", "instanceId": "i", "group": "g", "data": "1" }, value] })
-        .to_string()
-}
-
 #[test]
 fn new_addresses_keep_the_options_and_the_first_center_with_patterns_is_preferred() {
     let node = meta_node();
@@ -122,33 +108,6 @@ fn the_configuration_of_a_lagging_node_does_not_resume_a_center() {
 }
 
 #[test]
-fn options_are_refused_while_a_node_runs_a_release_without_them() {
-    let node = meta_node();
-    join(&node, "0.10.0");
-    assert_eq!(add(&node, "west", "")["success"], true);
-    let mut paused = stored(&node, "west");
-    paused.options.is_paused = true;
-    let port = TestPort::of(&node, META).with("content-type", "application/json");
-
-    let refusals = [
-        add(&node, "west", "&failover=a").to_string(),
-        post(&node, "pause?name=west").body,
-        port.get("/api/centers/support").body,
-        port.post("/api/operators/preview", &backup_of(&paused)).body,
-        port.post("/api/operators", &backup_of(&paused)).body,
-    ];
-
-    for refusal in refusals {
-        assert!(
-            refusal.contains("need 0.11.0 or later on all nodes, but n2 runs 0.10.0"),
-            "{refusal}"
-        );
-    }
-    assert_eq!(node.meta.borrow().all_provided().count(), 1);
-    assert_eq!(&*stored(&node, "west").value(), SERVER);
-}
-
-#[test]
 fn a_restore_and_its_preview_carry_the_options() {
     let (source, node) = (meta_node(), meta_node());
     add(&source, "west", "&failover=a,b");
@@ -170,7 +129,7 @@ fn add_identified(identities: [Value; 3]) -> Value {
     let node = meta_node();
     node.facts().cluster_id.set(ClusterId(1));
     add(&node, "north", "");
-    join(&node, "0.11.0");
+    node.cluster.replace(Some(fake::two_nodes()));
     node.peer_answers.replace(vec![json!(identities).to_string()]);
     let response = post(&node, "add?name=west&servers=127.0.0.1:2,127.0.0.1:3").json();
     let is_stored = node.meta.borrow().value(&Center::id("west")).is_some();
@@ -230,7 +189,7 @@ fn following(reports: [CenterReport; 2]) -> Rc<FakeNode> {
 #[test]
 fn the_health_of_a_center_covers_all_cores_of_all_session_nodes() {
     let node = following([refusing(1_000), refusing(5_000)]);
-    join(&node, "0.11.0");
+    node.cluster.replace(Some(fake::two_nodes()));
     node.peer_answers.replace(vec![json!([refusing(7_000)]).to_string()]);
 
     let list = TestPort::of(&node, META).get("/api/centers").json();
@@ -243,19 +202,25 @@ fn the_health_of_a_center_covers_all_cores_of_all_session_nodes() {
 }
 
 #[test]
-fn a_silent_or_older_node_is_named_and_not_counted_as_current() {
+fn a_silent_node_is_named_and_not_counted_as_current() {
     let current = CenterReport { refused: 0, problem: None, ..refusing(0) };
-    for (release, named) in [("0.11.0", "n2 (no response)"), ("0.7.0", "n2 (runs 0.7.0)")] {
-        let node = following([current.clone(), current.clone()]);
-        join(&node, release);
+    let node = following([current.clone(), current]);
+    node.cluster.replace(Some(fake::two_nodes()));
 
-        let list = TestPort::of(&node, META).get("/api/centers").json();
+    let list = TestPort::of(&node, META).get("/api/centers").json();
 
-        let health = &list["others"][0]["health"];
-        assert_eq!(
-            (&health["state"], &health["unknownNodes"]),
-            (&json!("unknown"), &json!([named]))
-        );
+    let health = &list["others"][0]["health"];
+    assert_eq!(health["state"], "unknown");
+    assert_eq!(health["unknownNodes"], json!(["n2 (no response)"]));
+}
+
+#[test]
+fn the_support_routes_report_no_refusal() {
+    let node = meta_node();
+    for feature in ["access/roles", "centers", "configs/drafts"] {
+        let response = TestPort::of(&node, META).get(&format!("/api/{feature}/support"));
+
+        assert_eq!(response.body, r#"{"refusal":null}"#);
     }
 }
 

@@ -359,7 +359,7 @@ fn a_peer_returns_only_the_services_of_a_member() {
 }
 
 #[test]
-fn a_scope_is_not_sent_to_an_older_peer_and_other_queries_to_none() {
+fn a_scoped_node_sends_peers_no_query_that_it_cannot_limit() {
     let node = node_with(&[]);
     node.peer_answers.replace(vec!["answered".to_owned()]);
     let scope = Arc::new(ServiceScope::default());
@@ -370,11 +370,10 @@ fn a_scope_is_not_sent_to_an_older_peer_and_other_queries_to_none() {
         AdminPeerQuery::Datum(service("shop")),
         AdminPeerQuery::Console(peer_query::Survey::Service(service("shop"))),
         AdminPeerQuery::History(HistoryQuery::Version(service("shop"))),
-        history.clone(),
+        history,
     ] {
         assert_eq!(run_ready(scoped.query_peer(NodeId(2), query)), Err(PeerError::Declined));
     }
-    assert_eq!([12, 13].map(|it| history.is_unknown_to(it)), [true, false]);
 }
 
 #[test]

@@ -88,13 +88,6 @@ pub struct ImportedKey {
     pub first_user: Option<bool>,
 }
 
-/// `/api/access/roles/support`, `/api/centers/support` and `/api/configs/drafts/support`.
-#[derive(Serialize, Deserialize)]
-pub struct RoleSupport {
-    /// Why the cluster cannot store the feature, if it cannot.
-    pub refusal: Option<String>,
-}
-
 /// The body of `/api/access/roles/import`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]

@@ -20,12 +20,6 @@ impl<'a> Release<'a> {
         let (version, commit) = text.split_once('+').unzip();
         Self { version: version.unwrap_or(text), commit }
     }
-
-    /// Whether this is `major.minor` or a later release.
-    pub fn is_at_least(self, major: u32, minor: u32) -> bool {
-        let mut numbers = self.version.split('.').map(|it| it.parse::<u32>().ok());
-        (numbers.next().flatten(), numbers.next().flatten()) >= (Some(major), Some(minor))
-    }
 }
 
 impl fmt::Display for Release<'_> {

@@ -6,9 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rollcall_base::admin_api::access::{
-    ImportedRole, KeyDescription, RoleDescription, RoleImport, RoleOutcome, RoleSupport,
+    ImportedRole, KeyDescription, RoleDescription, RoleImport, RoleOutcome,
 };
-use rollcall_base::output::warn;
 use rollcall_core::migration::ledger::CopyMark;
 use serde_json::{Value, json};
 
@@ -32,32 +31,14 @@ pub(super) struct RoleCopier {
     left_out: BTreeMap<String, Vec<String>>,
     /// The roles that were removed in Rollcall.
     removed: BTreeSet<String>,
-    has_warned: bool,
+}
+
+pub(super) fn read(job: &ImportJob<'_>) -> Fallible<StoredRoles> {
+    let roles: Vec<RoleDescription> = job.target.get("/api/access/roles")?;
+    Ok(roles.into_iter().map(|it| (it.role.clone(), it)).collect())
 }
 
 impl RoleCopier {
-    /// Returns `None` if the cluster cannot store roles.
-    pub(super) fn read(
-        &mut self,
-        job: &ImportJob<'_>,
-        tables: &UserTables,
-    ) -> Fallible<Option<StoredRoles>> {
-        let refusal = match job.target.find::<RoleSupport>("/api/access/roles/support")? {
-            Some(support) => support.refusal,
-            None => Some("roles need 0.10.0 or later on all nodes".to_owned()),
-        };
-        let Some(why) = refusal else {
-            let roles: Vec<RoleDescription> = job.target.get("/api/access/roles")?;
-            return Ok(Some(roles.into_iter().map(|it| (it.role.clone(), it)).collect()));
-        };
-        if !tables.roles.is_empty() && !std::mem::replace(&mut self.has_warned, true) {
-            warn(&format!(
-                "each user's key gets the permissions of its roles, until an import can store the roles themselves: {why}"
-            ));
-        }
-        Ok(None)
-    }
-
     /// Returns the roles that are held.
     pub(super) fn copy<'a>(
         &mut self,

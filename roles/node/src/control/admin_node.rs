@@ -28,7 +28,6 @@ use rollcall_meta_core::cluster_settings::deleted_namespaces::DeletedNamespaces;
 use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
 };
-use rollcall_meta_core::features::StoredFeature;
 use rollcall_meta_core::membership::Problem;
 use rollcall_meta_core::{MetaCommand, MetaState};
 use rollcall_protocol::machine::Instant;
@@ -200,13 +199,7 @@ impl admin::AdminNode for Control {
     }
 
     fn write_config(&self, write: ConfigWrite) -> Pending<Result<ProposalOutcome, ProposalError>> {
-        // Once the store is extended, no older node can belong to the cluster.
-        let feature = StoredFeature::of_layout(write.command.layout());
-        let feature = feature.filter(|_| !self.meta().uses_extended_records());
-        match admin::check_supported(self, feature) {
-            Ok(()) => self.settings.write_config(write, self.committer()),
-            Err(older) => Box::pin(ready(Err(ProposalError::OlderNodes(older)))),
-        }
+        self.settings.write_config(write, self.committer())
     }
 
     fn config_versions(&self, query: VersionQuery) -> Pending<Result<VersionPage, QueryError>> {
@@ -226,9 +219,7 @@ impl admin::AdminNode for Control {
     }
 
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {
-        let supported = admin::check_supported(self, StoredFeature::of_command(&command));
-        let admitted = supported.map_err(ProposalError::OlderNodes);
-        let admitted = admitted.and_then(|()| self.settings.admit(&command));
+        let admitted = self.settings.admit(&command);
         let commit = self.committer();
         let result: Pending<_> = match (admitted, command) {
             (Err(why), _) => Box::pin(ready(Err(why))),

@@ -8,7 +8,6 @@ use rollcall_cluster::slots::SlotTable;
 use rollcall_core::worker::{ClusterTopology, ToCore};
 use rollcall_io::executor::rt;
 use rollcall_io::links::refuses_connections;
-use rollcall_meta_core::features::StoredFeature;
 use rollcall_meta_core::membership::{
     Action, Event, FAILOVER_ROOM_PROTOCOL, HealthReport, HealthSummary,
 };
@@ -37,14 +36,8 @@ impl ClusterMember {
             }
             Action::StartFollowing(after) => self.start_following(after),
             Action::StopFollowing => self.stop_following(),
-            Action::Applied(index, command) => {
-                self.exclude_older_nodes();
-                self.state_server.on_committed(index, &command);
-            }
-            Action::Restored(index) => {
-                self.exclude_older_nodes();
-                self.state_server.on_snapshot(index);
-            }
+            Action::Applied(index, command) => self.state_server.on_committed(index, &command),
+            Action::Restored(index) => self.state_server.on_snapshot(index),
             Action::SetCluster(parameters, generation) => {
                 self.local.set_cluster(parameters.cluster.0, u64::from(generation));
                 self.node.cluster_id.set(parameters.cluster);
@@ -94,11 +87,6 @@ impl ClusterMember {
             }
             Action::Log(notice) => notices::log(&notice, self.state().version()),
         }
-    }
-
-    /// Refuses the nodes that would misread a stored setting.
-    fn exclude_older_nodes(&self) {
-        self.local.set_lowest_protocol(StoredFeature::lowest_protocol(self.state().settings()));
     }
 
     fn apply_settings(&self, command: &MetaCommand) {

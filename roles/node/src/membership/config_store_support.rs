@@ -3,7 +3,6 @@
 
 use rollcall_meta_core::cluster::ClusterCommand;
 use rollcall_meta_core::config_store::{ConfigRefusal, EntryLayout};
-use rollcall_meta_core::features::StoredFeature;
 
 use super::member::ClusterMember;
 
@@ -13,7 +12,6 @@ impl ClusterMember {
         &self,
         command: &ClusterCommand,
     ) -> Result<(), ConfigRefusal> {
-        self.check_members(command)?;
         match command {
             ClusterCommand::Admin(it) if !self.state().settings().excludes_releases_with(it) => {
                 Ok(())
@@ -25,27 +23,5 @@ impl ClusterMember {
             ClusterCommand::Admin(_) => Err(ConfigRefusal::without_records()),
             _ => Ok(()),
         }
-    }
-
-    /// The import of a standalone node's settings does not pass the checks of the admin API.
-    fn check_members(&self, command: &ClusterCommand) -> Result<(), ConfigRefusal> {
-        let feature = match command {
-            // Once the store is extended, no older node can belong to the cluster.
-            ClusterCommand::Admin(it) if !self.state().settings().uses_extended_records() => {
-                StoredFeature::of_command(it)
-            }
-            _ => None,
-        };
-        let Some(feature) = feature else {
-            return Ok(());
-        };
-        let mut facts = self.facts();
-        if facts.slots.is_none() {
-            // A new cluster admits no node during the import, so an upgraded one could not return.
-            facts.absent.clear();
-        }
-        facts
-            .check_supported(feature)
-            .map_err(|it| ConfigRefusal::OlderNodes { why: it.to_string() })
     }
 }

@@ -267,15 +267,7 @@ impl ClusterMember {
         node: NodeId,
         request: &NodeRequest,
     ) -> Result<Vec<u8>, PeerError> {
-        let body = match &request.kind {
-            // A relay does the same for the link to the target.
-            NodeRequestKind::AdminQuery(query)
-                if self.links.protocol(node).is_some_and(|it| query.is_unknown_to(it)) =>
-            {
-                return Err(PeerError::Declined);
-            }
-            _ => encode(request),
-        };
+        let body = encode(request);
         let timeout = request.kind.timeout();
         let answer = self.links.request(node, NODE_REQUEST, &body, timeout).await;
         Ok(answer?)

@@ -37,9 +37,7 @@ impl ClusterMember {
             commits: self.sources.commit_latency.get(),
             clock_skew_ms: self.clock_skew().map_or(0, |it| it.difference_ms),
             failover_shortfall: self.machine().failover_shortfall(),
-            unhealthy: Vec::from_iter(
-                self.machine().unhealthy_nodes().filter_map(|it| it.without_center_reasons()),
-            ),
+            unhealthy: self.machine().unhealthy_nodes().cloned().collect(),
         }
     }
 

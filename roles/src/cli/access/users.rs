@@ -26,9 +26,6 @@ impl CommandClient {
             | UserCommand::ResetPassword { password_file, .. } => password_body(password_file)?,
             _ => String::new(),
         };
-        if let UserCommand::AddRole { permissions, .. } = command {
-            self.check_permissions(permissions)?;
-        }
         let (request, result) = describe(command);
         let ChangeArgs { dry_run, anyway, .. } = command.options();
         let path = format!("/api/access/{request}&dryRun={dry_run}&anyway={anyway}");

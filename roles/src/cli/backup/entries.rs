@@ -4,7 +4,6 @@ use rollcall_admin::config_store::record::ConfigRecord;
 use rollcall_base::admin_api::import_report::ImportAction;
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::output::warn;
-use rollcall_meta_core::features::StoredFeature;
 
 use crate::cli::args::OnConflict;
 use crate::cli::client::CommandClient;
@@ -18,7 +17,7 @@ pub(super) struct RestoredEntries {
 }
 
 impl RestoredEntries {
-    /// Fails if the cluster would refuse a record midway because of a node's release or too many gray versions.
+    /// Fails if the cluster would refuse a record midway because of too many gray versions.
     pub(super) fn check(
         client: &CommandClient,
         mut records: Vec<ConfigRecord>,
@@ -26,8 +25,7 @@ impl RestoredEntries {
         gray::check_room(client, &records)?;
         records.sort_by_key(|it| it.draft.is_some());
         let has_reviews = records.iter().any(|it| it.draft.is_some() || it.approval.is_some());
-        let is_extended = has_reviews || records.iter().any(|it| it.gray_percent.is_some());
-        if is_extended && may_restore_reviews(client)? {
+        if has_reviews && may_restore_reviews(client)? {
             return Ok(Self { records, mode: UploadMode::Restore });
         }
         if has_reviews {
@@ -54,15 +52,10 @@ impl RestoredEntries {
     }
 }
 
-/// Fails if a node runs a release without drafts and percentages.
 fn may_restore_reviews(client: &CommandClient) -> Result<bool, StatusError> {
     let path = upload::path(UploadMode::Restore) + "&dryRun=true";
     match client.send("POST", &path, r#"{"configs":[]}"#)? {
         response if response.status == 403 => Ok(false),
-        // It does not know the parameter.
-        response if response.status == 400 => {
-            Err(client.older_node(StoredFeature::DraftsAndPercentages))
-        }
         response => response.accept(client, &path).map(|_| true),
     }
 }

@@ -2,9 +2,7 @@
 
 use super::gray::{USE_RECORDS, change};
 use super::*;
-use crate::auth::{AccessKey, AccessRole};
 use crate::cluster::{EncodedState, TableRound};
-use crate::features::StoredFeature;
 
 fn draft_of(author: &str, data_id: &str, content: &str) -> Arc<ConfigEntry> {
     let entry = Arc::unwrap_or_clone(entry(data_id, content));
@@ -222,7 +220,7 @@ fn a_review_with_the_longest_texts_succeeds_in_a_full_store_within_the_assumed_s
 }
 
 #[test]
-fn only_the_command_that_extends_the_store_excludes_older_nodes_and_does_so_for_good() {
+fn a_draft_needs_the_command_that_extends_the_store_which_holds_for_good() {
     let first = MetaCommand::Config(propose("ann", "a", "2"));
     for rounds in [None, Some(ClusterCommand::Round(TableRound::default()))] {
         let mut state = ClusterState::default();
@@ -231,7 +229,6 @@ fn only_the_command_that_extends_the_store_excludes_older_nodes_and_does_so_for_
         }
         assert!(state.settings().excludes_releases_with(&first));
         assert!(state.apply(ClusterCommand::Admin(first.clone())).is_err());
-        assert!(StoredFeature::lowest_protocol(state.settings()) < EXTENDED_RECORD_PROTOCOL);
 
         let writes = [put("a", "1"), approve("bob", None), propose("eve", "a", "3")];
         let commands = [EXTEND, USE_RECORDS, first.clone()].into_iter();
@@ -242,8 +239,7 @@ fn only_the_command_that_extends_the_store_excludes_older_nodes_and_does_so_for_
         let (sent, mut received) = (EncodedState::of(&state), EncodedState::default());
         sent.pieces(7).for_each(|it| received.push(&it));
         assert_eq!(received.decode().as_ref(), Some(&state));
-        let lowest = StoredFeature::lowest_protocol(state.settings());
-        assert_eq!([sent.protocol(), state.protocol(), lowest], [EXTENDED_RECORD_PROTOCOL; 3]);
+        assert_eq!([sent.protocol(), state.protocol()], [EXTENDED_RECORD_PROTOCOL; 2]);
     }
 }
 
@@ -261,19 +257,4 @@ fn the_drafts_and_approvals_of_a_single_node_seed_its_cluster() {
 
     assert!(cluster.configs().iter_all().eq(standalone.configs().iter_all()));
     assert_eq!((cluster.configs().len_all(), standalone.commands_to_import(&cluster)), (2, vec![]));
-}
-
-#[test]
-fn the_permission_to_propose_needs_nodes_that_know_drafts() {
-    let (mut key, mut role) = (AccessKey::default(), AccessRole::default());
-    let features = |key: &AccessKey, role: &AccessRole| {
-        [(AccessKey::id("ann"), key.value()), (AccessRole::id("shop"), role.value())]
-            .map(|(id, value)| StoredFeature::of_value(&id, &value))
-    };
-    assert_eq!(features(&key, &role), [None, Some(StoredFeature::Roles)]);
-
-    key.propose_config.push("*".into());
-    role.permissions.patterns.propose_config.push("*".into());
-
-    assert_eq!(features(&key, &role), [Some(StoredFeature::DraftsAndPercentages); 2]);
 }

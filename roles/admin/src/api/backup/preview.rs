@@ -167,7 +167,7 @@ fn center_details(state: &MetaState, id: &DataInfoId, value: &str) -> Vec<String
 fn value_change(state: &MetaState, id: &DataInfoId, details: Vec<String>) -> SettingChange {
     let (kind, name) = match AccessKey::is_key_id(id) {
         true => (SettingKind::Key, id.data_id().to_owned()),
-        // The commands of earlier releases know no other kind for it.
+        // The kinds are a stable part of the API, and there is none for a role.
         false if AccessRole::is_role_id(id) => {
             (SettingKind::Value, format!("role {}", id.data_id()))
         }

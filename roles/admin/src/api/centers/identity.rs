@@ -15,7 +15,6 @@ use crate::api::nodes::remote::LookupPermit;
 use crate::node::AdminNode;
 use crate::peer_query::OperatorQuery;
 use crate::queries::peers::{ask, peer_queries};
-use crate::queries::survey::centers::knows_centers;
 
 peer_queries! {
     Identify(servers: Vec<Box<str>>) -> json(Vec<Identity>) = Operator(OperatorQuery::CenterIdentities(servers));
@@ -39,8 +38,7 @@ pub(super) async fn check(
     let all = [servers, &other_servers].concat();
     let Some(identities) = through_session_node(node, all).await else {
         return Ok(vec![
-            "the addresses were not checked, because no session node of 0.11.0 or later responded"
-                .to_owned(),
+            "the addresses were not checked, because no session node responded".to_owned(),
         ]);
     };
     let mut identities = identities.into_iter();
@@ -114,8 +112,7 @@ async fn through_session_node(
     }
     let cluster = node.cluster()?;
     let mut others = cluster.nodes.iter().filter(|it| it.id != cluster.node);
-    let session = others
-        .find(|it| it.roles.session && knows_centers(it) && !cluster.unready.contains(&it.id))?;
+    let session = others.find(|it| it.roles.session && !cluster.unready.contains(&it.id))?;
     ask(node, session.id, Identify(servers)).await.ok()
 }
 

@@ -3,28 +3,20 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use rollcall_base::admin_api::access::{ImportedRole, RoleImport, RoleOutcome, RoleSupport};
+use rollcall_base::admin_api::access::{ImportedRole, RoleImport, RoleOutcome};
 use rollcall_base::http::params;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::{
     AccessKey, AccessRole, ImportState, NacosPermission, RolePermissions,
 };
-use rollcall_meta_core::features::StoredFeature;
 use rollcall_meta_core::{MetaCommand, MetaState};
 use serde_json::json;
 
 use crate::api::{ApiCall, openness};
 use crate::auth::audit::with_detail;
-use crate::node::{AdminNode, check_supported};
+use crate::node::AdminNode;
 use crate::operations::access::{AccessError, AccessWriter, plan};
-
-/// `GET /api/access/roles/support`.
-pub(crate) async fn support(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
-    let needed = node.meta().roles().is_empty().then_some(StoredFeature::Roles);
-    let refusal = check_supported(node, needed).err();
-    reply::json(&RoleSupport { refusal: refusal.map(|it| it.to_string()) })
-}
 
 /// `POST /api/access/roles/import?anyway=&dryRun=`.
 pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {

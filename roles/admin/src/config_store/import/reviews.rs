@@ -3,12 +3,11 @@
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::auth::AdminRole;
 use rollcall_meta_core::config_store::{ConfigAuthor, ConfigCommand, ConfigRefusal, ConfigWrite};
-use rollcall_meta_core::features::StoredFeature;
 
 use super::CheckedImport;
 use crate::config_store::invalid;
 use crate::config_store::record::ConfigRecord;
-use crate::node::{AdminNode, check_supported};
+use crate::node::AdminNode;
 
 /// Refuses drafts and removes approvals, for an import that is no restore.
 pub(crate) fn exclude(records: &mut [ConfigRecord]) -> Result<(), ApiError> {
@@ -23,10 +22,8 @@ pub(crate) fn exclude(records: &mut [ConfigRecord]) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Checks that the cluster can store drafts and approvals, and then that the caller may restore them.
-pub(crate) fn check_restore(node: &dyn AdminNode, role: AdminRole) -> Result<(), ApiError> {
-    check_supported(node, [StoredFeature::DraftsAndPercentages])
-        .map_err(|older| ApiError::Conflict { why: older.to_string() })?;
+/// Checks that the caller may restore drafts and approvals.
+pub(crate) fn check_restore(role: AdminRole) -> Result<(), ApiError> {
     let why = "restoring drafts and approvals needs the admin token or the role administer";
     (role == AdminRole::Administer).then_some(()).ok_or(ApiError::Forbidden { why })
 }

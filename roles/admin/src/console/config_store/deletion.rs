@@ -16,7 +16,7 @@ use rollcall_meta_core::config_store::ConfigKey;
 
 use super::batch::{form_end, list, selection};
 use super::editor::parse_form;
-use super::{PROTOCOL, entry_count, entry_link, form_response, gray, heading, undo_advice};
+use super::{PROTOCOL, entry_count, entry_link, form_response, gray, heading};
 use crate::api::ApiCall;
 use crate::auth::audit::with_detail;
 use crate::config_store::removal::{self, RemovalReport};
@@ -131,7 +131,7 @@ async fn respond(
     let page = html! {
         (heading(text("removal.title")))
         form.batch method="post" action={ (paths::CONFIGS_DELETE_PREVIEW) "#review" } autocomplete="off" {
-            p { (text("removal.effects")) " " (undo_advice(context)) }
+            p { (text("removal.effects")) " " (text("entry.can_restore")) }
             (form_end(&review, ""))
         }
     };

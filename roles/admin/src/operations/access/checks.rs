@@ -5,14 +5,13 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_meta_core::MetaCommand;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, closed};
-use rollcall_meta_core::features::StoredFeature;
 use rollcall_protocol::nacos::credentials::is_issued_token;
 
 use super::administrators::Demotion;
 use super::effects;
 use super::error::AccessError;
 use super::plan;
-use crate::node::{AdminNode, check_supported};
+use crate::node::AdminNode;
 use crate::operations::public_names;
 use crate::queries::gather;
 
@@ -39,10 +38,6 @@ pub(crate) async fn obstacle(
         return refuse(
             "the key anonymous cannot propose, because a draft records its author; give the permission to users or their role",
         );
-    }
-    let feature = StoredFeature::of_value(&AccessKey::id(name), &key.value());
-    if let Err(older) = check_supported(node, feature) {
-        return refuse(&older.to_string());
     }
     if AccessKey::find(&node.meta(), name).is_some() {
         return Ok(None);
@@ -75,7 +70,6 @@ pub(crate) fn check(
     commands: &[MetaCommand],
     anyway: bool,
 ) -> Result<(), AccessError> {
-    check_supported(node, commands.iter().filter_map(StoredFeature::of_command))?;
     let demotion = Demotion::by(&node.meta(), commands).filter(|_| !anyway);
     demotion.and_then(|it| it.lockout()).map_or(Ok(()), Err)
 }

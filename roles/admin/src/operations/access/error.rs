@@ -2,8 +2,6 @@
 
 use rollcall_base::http::reply::ApiError;
 
-use crate::node::OlderNodes;
-
 /// The reason for a refusal, or a failure to commit.
 #[derive(Debug, thiserror::Error)]
 pub enum AccessError {
@@ -32,8 +30,6 @@ pub enum AccessError {
     /// Another change has come first.
     #[error("{0}")]
     Outdated(String),
-    #[error(transparent)]
-    OlderNodes(#[from] OlderNodes),
     /// A name or a password is not valid.
     #[error("{0}")]
     Invalid(String),

@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 
 use rollcall_base::admin_api::settings::{CenterFault, CenterHealth, CenterState};
-use rollcall_base::process::release::Release;
 use rollcall_core::query::centers::CenterReport;
 use rollcall_core::query::{Query, QueryResult};
 use rollcall_meta_core::centers::Center;
-use rollcall_meta_core::cluster::NodeRecord;
 use rollcall_protocol::model::names::{CoreId, Name};
 
 use crate::node::{AdminNode, QueryError};
@@ -61,7 +59,7 @@ pub(crate) fn gather(
             nodes.push(NodeReports { name: own_name, reports });
         }
         nodes.extend(others.await.into_iter().map(|(peer, reports)| NodeReports {
-            reports: reports.map_err(|_| why_silent(&peer)),
+            reports: reports.map_err(|_| "no response".to_owned()),
             name: Some(peer.name),
         }));
         centers.into_iter().map(|it| (it.name.clone(), health(&it.name, &nodes))).collect()
@@ -76,18 +74,6 @@ pub(crate) fn problem_lines(all: &BTreeMap<Name, CenterHealth>) -> Vec<String> {
         Some(format!("{name}: {}{more}", notices.first()?))
     });
     lines.collect()
-}
-
-/// Whether a node can report on other data centers, and identify them.
-pub(crate) fn knows_centers(node: &NodeRecord) -> bool {
-    Release::parse(node.release()).is_at_least(0, 11)
-}
-
-fn why_silent(peer: &NodeRecord) -> String {
-    match knows_centers(peer) {
-        true => "no response".to_owned(),
-        false => format!("runs {}", peer.release()),
-    }
 }
 
 /// The state of a data center on one core.

@@ -17,7 +17,7 @@ use crate::queries::gather::{cores, unexpected_answer};
 use crate::queries::peers::{ask_all, peer_queries};
 
 peer_queries! {
-    pub(super) ListenersQuery(key: ConfigKey) -> json(ListenerList) = Console(Survey::Listeners(key));
+    ListenersQuery(key: ConfigKey) -> json(ListenerList) = Console(Survey::Listeners(key));
     ListenersAfter(key: ConfigKey, after: Option<ListenerPosition>) -> json(ListenerList)
         = Console(Survey::ListenersAfter(key, after));
 }

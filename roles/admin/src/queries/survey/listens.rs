@@ -7,15 +7,13 @@ use rollcall_core::config_store::{ListenSelection, ListenStatus};
 use rollcall_core::limits;
 use rollcall_core::query::{Query, QueryResult};
 use rollcall_meta_core::config_store::ConfigKey;
-use rollcall_protocol::model::listeners::{ListenerRow, ListenerState};
-use rollcall_protocol::model::names::{Name, NodeId};
+use rollcall_protocol::model::names::Name;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
-use super::listeners::ListenersQuery;
 use crate::node::{AdminNode, QueryError};
-use crate::peer_query::{PeerError, Survey};
+use crate::peer_query::Survey;
 use crate::queries::gather::{cores, unexpected_answer};
-use crate::queries::peers::{ask, ask_all, peer_queries};
+use crate::queries::peers::{ask_all, peer_queries};
 
 peer_queries! {
     ListensQuery(selection: ListenSelection) -> json(Vec<ListenStatus>)
@@ -52,21 +50,14 @@ pub(crate) async fn cluster_listens(
     selection: &ListenSelection,
 ) -> Result<Vec<ListenStatus>, Refusal> {
     let silent = || {
-        let message =
-            "cannot list all listeners: a node did not respond, or runs a release before 0.10.0";
+        let message = "cannot list all listeners: a node did not respond";
         Refusal::new(RefusalKind::Unavailable, message)
     };
     let others = ask_all(node, |it| it.roles.session, ListensQuery(selection.clone()));
     let mut merged = MergedListens::default();
     merged.add(local_listens(node, selection).await.map_err(|_| silent())?);
-    for (peer, result) in others.await {
-        let rows = match (result, selection) {
-            (Err(PeerError::Declined), ListenSelection::Entry(key)) => {
-                of_older_peer(node, peer.id, key).await
-            }
-            (result, _) => result.ok(),
-        };
-        merged.add(rows.ok_or_else(silent)?);
+    for (_, rows) in others.await {
+        merged.add(rows.map_err(|_| silent())?);
     }
     let limit = limits::CONFIG_LISTED_LISTENS_MAX;
     if merged.0.len() > limit {
@@ -74,22 +65,6 @@ pub(crate) async fn cluster_listens(
         return Err(Refusal::new(RefusalKind::TooLarge, message));
     }
     Ok(merged.into_rows())
-}
-
-/// The listeners of a peer that only has the console's query, if its sample holds them all.
-async fn of_older_peer(
-    node: &dyn AdminNode,
-    peer: NodeId,
-    key: &ConfigKey,
-) -> Option<Vec<ListenStatus>> {
-    let sample = ask(node, peer, ListenersQuery(key.clone())).await.ok()?;
-    let store = node.meta().configs().clone();
-    let status = |row: &ListenerRow| {
-        let version = store.find((key, &row.gray)).filter(|_| row.state == ListenerState::Notified);
-        let md5 = version.map_or("", |it| it.md5()).into();
-        ListenStatus { address: row.beta_address.clone(), key: key.clone(), md5 }
-    };
-    (sample.count <= sample.listeners.len()).then(|| sample.listeners.iter().map(status).collect())
 }
 
 pub(super) async fn local_listens(

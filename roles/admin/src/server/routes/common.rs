@@ -5,7 +5,6 @@ use rollcall_cluster::history::Cause::{Operator, Revoked};
 use rollcall_cluster::slots::NodeState;
 use rollcall_meta_core::Switch;
 use rollcall_meta_core::auth::AdminRole::Administer;
-use rollcall_meta_core::features::StoredFeature;
 
 use super::{
     PartialRoute, Route, administer, declare, get, operate, post_query, set_switches, vital,
@@ -101,7 +100,7 @@ fn access() -> Vec<Route> {
             .with_secrets(),
         administer("/api/access/import", keys::nacos::import).with_secrets().removes(Revoked),
         administer("/api/access/roles/import", keys::nacos_roles::import).removes(Revoked),
-        get("/api/access/roles/support", keys::nacos_roles::support),
+        get("/api/access/roles/support", support::show),
         get("/api/access/nacos-tokens", keys::nacos::show_tokens),
         administer("/api/access/nacos-tokens/accept", keys::nacos::accept_tokens).with_secrets(),
         administer("/api/access/nacos-tokens/refuse", with(keys::nacos::refuse_tokens, Commit))
@@ -132,11 +131,8 @@ pub(super) fn settings() -> Vec<Route> {
         operate("/api/nacos/last-ref-time", time_scale::set),
         get("/api/centers", centers::list),
         administer("/api/centers/add", centers::add),
-        get("/api/centers/support", with(support::show, StoredFeature::CenterOptions)),
-        get(
-            "/api/configs/drafts/support",
-            with(support::show, StoredFeature::DraftsAndPercentages),
-        ),
+        get("/api/centers/support", support::show),
+        get("/api/configs/drafts/support", support::show),
         administer("/api/centers/pause", with(centers::pause, true)),
         administer("/api/centers/resume", with(centers::pause, false)),
         administer("/api/centers/remove", centers::remove),

@@ -10,9 +10,7 @@ use rollcall_base::config_store::archive::ExportFormat;
 use rollcall_base::http::reply;
 use rollcall_base::http::time::utc;
 use rollcall_core::access::Protocol;
-use rollcall_core::config_store::{
-    ConfigFilter, ConfigSearch, ImportPolicy, entry_id, older_entry_id,
-};
+use rollcall_core::config_store::{ConfigFilter, ConfigSearch, ImportPolicy, entry_id};
 use rollcall_io::clock::Clock;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::ConfigKey;
@@ -52,9 +50,7 @@ impl ConfigStoreHandler {
             false => ConfigFilter { namespace: "*", ..ConfigFilter::default() },
         };
         let search = ConfigSearch::new(ConfigFilter { is_blur: true, ..filter })?;
-        let is_selected = |key: &ConfigKey| {
-            ids.is_empty() || ids.contains(&entry_id(key)) || ids.contains(&older_entry_id(key))
-        };
+        let is_selected = |key: &ConfigKey| ids.is_empty() || ids.contains(&entry_id(key));
         let entries =
             self.gateway.search_configs(request.caller, &search, is_selected, ALL).await?.entries;
         let [first, last] =
