@@ -23,8 +23,6 @@ pub mod migration;
 // The event loop of a data core, without its I/O.
 pub mod worker;
 
-pub mod older_peers;
-
 // The clients that do not speak Bolt.
 pub mod virtual_connections;
 

@@ -24,7 +24,6 @@ mod queries;
 mod queue;
 mod ref_times;
 mod repeats;
-mod replacement;
 mod requests;
 mod revocation;
 mod traffic;

@@ -344,11 +344,6 @@ fn a_refused_call_changes_no_list() {
 }
 
 #[test]
-fn a_refused_call_is_undone_at_an_owner_that_takes_no_batches() {
-    holds(4, |_| true, world::run_refusals_on_older_links);
-}
-
-#[test]
 fn batches_with_unchanged_instances_survive_cut_links_and_a_failover() {
     holds(4, |_| true, world::run_batch_faults);
 }

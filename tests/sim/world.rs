@@ -44,7 +44,7 @@ pub(crate) use checks::exemption_tally::Exemption;
 pub(crate) use clients::churn;
 pub(crate) use clients::fleet::{
     run_batch_faults, run_drills, run_full_budget, run_partial_refusals, run_refusals,
-    run_refusals_on_older_links, run_skewed_move,
+    run_skewed_move,
 };
 pub(crate) use faults::graces::{run_moves_in_grace, run_silent_loss};
 pub(crate) use faults::group_outages::run_group_outage;

@@ -12,7 +12,6 @@ const ORDER: [(&str, &[&str]); 6] = [
         &[
             "migration",
             "worker",
-            "older_peers",
             "virtual_connections",
             "engine",
             "follower",

@@ -143,8 +143,6 @@ pub enum BatchVerdict {
     },
     /// A limit is reached, and nothing has changed.
     Refused(OwnerLimit),
-    /// The owner takes only single instances, and nothing has changed.
-    Unsupported,
 }
 
 /// What an owner has learned about a registration from a change.

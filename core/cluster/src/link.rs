@@ -8,7 +8,6 @@ mod frame;
 mod handshake;
 mod hello;
 mod notice;
-mod older_cluster;
 mod piece_size;
 mod refusal;
 mod secret;
@@ -20,7 +19,6 @@ pub use hello::{
     Advertised, DialTarget, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles, UnknownRole,
 };
 pub use notice::LinkNotice;
-pub use older_cluster::OlderCluster;
 pub use piece_size::PieceSize;
 pub use refusal::{LinkRefusal, LinkRefusalReason, SecretMismatch, TlsMismatch};
 pub use secret::{InvalidSecretLength, Secret};

@@ -47,7 +47,7 @@ use rollcall_protocol::sofa::signer::keyed_mac;
 
 pub use crate::permissions::{
     ANONYMOUS, AccessRole, AccessRoles, AdminRole, ImportState, NacosPermission, Pattern,
-    PatternSet, Permission, ROLE_PROTOCOL, RolePermissions, UserPatterns, is_access_id,
+    PatternSet, Permission, RolePermissions, UserPatterns, is_access_id,
 };
 pub use effective::EffectiveKey;
 pub use late_logins::{LateLogins, LoginLink};

@@ -46,9 +46,7 @@ pub use absent::{AbsentNode, forget_absent_node};
 pub use absent::{failed_session_nodes, lacks_session_node, silent_session_nodes};
 pub use cores::CoreWatch;
 pub use event::{Action, EvacuationRound, Event, LocalStatus, Notice, Source};
-pub use failover_room::{
-    ClientMemory, FAILOVER_ROOM_PROTOCOL, FailoverRoom, NodeMemory, Shortfall,
-};
+pub use failover_room::{ClientMemory, FailoverRoom, NodeMemory, Shortfall};
 pub use health::Problem;
 pub use lifecycle::Phase;
 pub use report::{HealthReport, HealthSummary, SilentPeer, UnhealthyNode};

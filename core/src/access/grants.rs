@@ -85,8 +85,6 @@ struct GrantEntry {
     /// The number of unanswered requests, none of which is older than request `first_number`.
     unanswered: u32,
     first_number: u32,
-    /// The stored text of a gRPC instance, to which a refused batch returns.
-    text: String,
     /// The times of the lists of a gRPC subscription.
     times: ListTimes,
 }
@@ -110,8 +108,6 @@ pub struct GrantTable {
     lost: BTreeMap<(DataInfoId, Permission), Grant>,
     /// More were denied than `lost` has.
     has_lost_more: bool,
-    /// The memory of the recorded texts.
-    text_bytes: usize,
 }
 
 impl GrantTable {
@@ -159,7 +155,6 @@ impl GrantTable {
             is_stored: false,
             unanswered: 1,
             first_number: number,
-            text: String::new(),
             times: ListTimes::default(),
         };
         let entry = match self.entries.entry(key) {
@@ -170,7 +165,6 @@ impl GrantTable {
             }
         };
         if entry.held.session_id != new.held.session_id || entry.held.format != new.held.format {
-            self.text_bytes -= entry.text.capacity();
             return Some(std::mem::replace(entry, new).held);
         }
         if entry.unanswered == 0 {
@@ -218,25 +212,6 @@ impl GrantTable {
     /// The publisher that the grant's caller names `id`.
     pub fn publisher(&self, grant: &Grant, id: &RegisterId) -> Option<&HeldRegistration> {
         self.entries.get(&key_of(grant, id)).map(|it| &it.held)
-    }
-
-    /// Records the text that the session has stored for request `number`.
-    pub fn set_text(&mut self, number: u32, grant: &Grant, id: &RegisterId, text: String) {
-        let entry = self.entries.get_mut(&key_of(grant, id));
-        if let Some(entry) = entry.filter(|it| it.has_request(number)) {
-            self.text_bytes = self.text_bytes + text.capacity() - entry.text.capacity();
-            entry.text = text;
-        }
-    }
-
-    /// The recorded text of a publisher.
-    pub fn text(&self, grant: &Grant, id: &RegisterId) -> Option<&str> {
-        self.entries.get(&key_of(grant, id)).map(|it| &*it.text)
-    }
-
-    /// The recorded texts of a service's publishers, under any key.
-    pub fn texts_of(&self, service: &DataInfoId) -> impl Iterator<Item = &str> {
-        self.publishers_of(service).map(|key| &*self.entries[key].text)
     }
 
     /// Whether the grant's service has a publisher besides the one that its caller names `id`. One
@@ -290,9 +265,7 @@ impl GrantTable {
     }
 
     fn remove(&mut self, key: &GrantKey) -> Option<HeldRegistration> {
-        let entry = self.entries.remove(key)?;
-        self.text_bytes -= entry.text.capacity();
-        Some(entry.held)
+        self.entries.remove(key).map(|it| it.held)
     }
 
     pub fn remove_subscription(
@@ -305,20 +278,19 @@ impl GrantTable {
     }
 
     /// Removes the publishers of the grant's service, except those of its owner that `keep` selects.
-    /// Returns each with whether `keep` selects its id, which means that it has changed its owner.
     pub fn remove_others(
         &mut self,
         grant: &Grant,
         keep: impl Fn(&RegisterId) -> bool,
-    ) -> Vec<(HeldRegistration, bool)> {
+    ) -> Vec<HeldRegistration> {
         let (keys, owner) = (self.publishers_of(grant.service()), grant.owner_tag());
         let others = keys.filter(|key| key.owner != owner || !keep(&key.id));
         let others: Vec<_> = others.cloned().collect();
-        let remove = |key: GrantKey| Some((self.remove(&key)?, keep(&key.id)));
-        others.into_iter().filter_map(remove).collect()
+        others.iter().filter_map(|key| self.remove(key)).collect()
     }
 
-    /// The publishers that [`Self::remove_others`] would remove.
+    /// The publishers that [`Self::remove_others`] would remove. Each comes with whether `keep` selects
+    /// its id, which means that it has changed its owner.
     pub(crate) fn others(
         &self,
         grant: &Grant,
@@ -359,7 +331,6 @@ impl GrantTable {
             if !is_allowed {
                 let grant = entry.held.grant.clone();
                 self.lost.insert((key.service.clone(), key.kind), grant);
-                self.text_bytes -= entry.text.capacity();
                 revoked.push(entry.held.clone());
             }
             is_allowed
@@ -399,7 +370,7 @@ impl GrantTable {
 
     /// An estimate of the table's memory.
     pub fn memory_bytes(&self) -> usize {
-        self.len() * memory::GRANT_BYTES + self.text_bytes
+        self.len() * memory::GRANT_BYTES
     }
 
     /// The number of registrations.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bincode::Options;
-use rollcall_meta_core::auth::Proof;
+use rollcall_meta_core::auth::{AccessKeys, Proof};
 use rollcall_protocol::model::names::NodeCore;
 use rollcall_protocol::refusal::Refusal;
 use serde::{Deserialize, Serialize};
@@ -109,9 +109,22 @@ pub enum OfferOutcome {
     Declined,
 }
 
+/// The first link protocol in which the proofs of the caller follow a lease message.
+const PROOF_PROTOCOL: u8 = 17;
+
+/// Lets a caller from a link without proofs rest on the current secret of its key, so that the next
+/// change of that secret ends its lease.
+fn assume_proofs(caller: &mut Caller, keys: &AccessKeys) {
+    let proofs = [caller.principal.as_ref(), caller.login.as_deref()].map(|holder| {
+        let key = holder.filter(|it| !it.is_certificate()).and_then(|it| keys.find(&it.name));
+        key.map_or(Proof::Lasting, |key| Proof::Secret(key.born_ms))
+    });
+    caller.set_proofs(proofs);
+}
+
 impl LeaseMessage {
-    /// Encodes the message in the current link protocol. The proofs of its caller follow it.
-    pub fn encode(&self) -> Vec<u8> {
+    /// Encodes the message for a link with this protocol. The proofs of its caller follow it.
+    pub fn encode(&self, protocol: u8) -> Vec<u8> {
         // `serialize` would walk the message twice, first for its size.
         let mut bytes = Vec::with_capacity(USUAL_MESSAGE_BYTES);
         let proofs = match &self.content {
@@ -119,15 +132,24 @@ impl LeaseMessage {
             | LeaseContent::Offer(LeaseOffer { holder: caller, .. }) => Some(caller.proofs()),
             _ => None,
         };
-        let written = bincode::DefaultOptions::new().serialize_into(&mut bytes, &(self, proofs));
+        let options = bincode::DefaultOptions::new();
+        let written = match protocol {
+            PROOF_PROTOCOL.. => options.serialize_into(&mut bytes, &(self, proofs)),
+            _ => options.serialize_into(&mut bytes, self),
+        };
         written.expect("plain data without a size limit always serializes");
         bytes
     }
 
-    /// Decodes a message of the current link protocol. Returns `None` if it is malformed.
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let (mut message, proofs): (Self, Option<[Proof; 2]>) =
-            bincode::DefaultOptions::new().deserialize(bytes).ok()?;
+    /// Decodes a message from a link with this protocol. Returns `None` if it is malformed.
+    pub fn decode(bytes: &[u8], protocol: u8, keys: &AccessKeys) -> Option<Self> {
+        let options = bincode::DefaultOptions::new();
+        if protocol < PROOF_PROTOCOL {
+            let mut message: Self = options.deserialize(bytes).ok()?;
+            message.caller_mut().into_iter().for_each(|caller| assume_proofs(caller, keys));
+            return Some(message);
+        }
+        let (mut message, proofs): (Self, Option<[Proof; 2]>) = options.deserialize(bytes).ok()?;
         if let Some(caller) = message.caller_mut() {
             caller.set_proofs(proofs?);
         }
@@ -135,7 +157,7 @@ impl LeaseMessage {
     }
 
     /// The client behind a request, or `None` for a response.
-    pub(crate) fn caller_mut(&mut self) -> Option<&mut Caller> {
+    fn caller_mut(&mut self) -> Option<&mut Caller> {
         match &mut self.content {
             LeaseContent::Write(LeaseWrite { caller, .. })
             | LeaseContent::Offer(LeaseOffer { holder: caller, .. }) => Some(caller),
@@ -169,5 +191,32 @@ impl LeaseMessage {
             | LeaseContent::Contested(..)
             | LeaseContent::Outranked(_) => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId};
+
+    use super::*;
+    use crate::access::tests::{guard, key};
+    use crate::access::{Principal, Protocol};
+
+    #[test]
+    fn a_lease_from_a_link_without_proofs_rests_on_the_current_secret_of_its_key() {
+        let guard = guard(&[("a", key(&["*"], &[], 7))]);
+        let principal = Principal::key("a", 7).with_proof(Proof::Secret(5));
+        let caller = Caller::new(Some(principal), ([10, 0, 0, 7], 5_000).into(), Protocol::V1);
+        let request = LeaseRequest::end_provider(DataInfoId::new("shop", "", ""), "echo");
+        let write = LeaseWrite { caller, request, stamp: 1, is_resent: false, is_for_home: false };
+        let call = CallId { from: NodeCore { node: NodeId(1), core: CoreId(2) }, number: 7 };
+        let sent = LeaseMessage { call, content: LeaseContent::Write(write) };
+
+        let proofs = [PROOF_PROTOCOL - 1, PROOF_PROTOCOL].map(|protocol| {
+            let received = LeaseMessage::decode(&sent.encode(protocol), protocol, guard.keys());
+            received.unwrap().caller_mut().unwrap().proofs()[0]
+        });
+
+        assert_eq!(proofs, [Proof::Secret(7), Proof::Secret(5)]);
     }
 }

@@ -518,9 +518,13 @@ fn a_truncated_message_is_malformed() {
     let LeaseEffect::ToNode(_, message) = &out[0] else {
         panic!("{out:?}");
     };
-    let bytes = message.encode();
-    assert!(LeaseMessage::decode(&bytes).is_some());
-    assert!((0..bytes.len()).all(|length| LeaseMessage::decode(&bytes[..length]).is_none()));
+    let keys = rollcall_meta_core::auth::AccessKeys::default();
+    for protocol in [16, 17] {
+        let bytes = message.encode(protocol);
+        let decode = |length| LeaseMessage::decode(&bytes[..length], protocol, &keys);
+        assert!(decode(bytes.len()).is_some());
+        assert!((0..bytes.len()).all(|length| decode(length).is_none()));
+    }
 }
 
 #[test]

@@ -187,8 +187,6 @@ pub struct BatchCall {
 pub enum VirtualOutcome {
     /// The owner has the batch.
     BatchStored,
-    /// The owner takes only single instances, and nothing has changed.
-    BatchUnsupported,
     /// A deregistration without a claim has ended a lease that only the owner had.
     LeaseEndedAtOwner,
 }

@@ -5,9 +5,8 @@ use rollcall_meta_core::auth::Permission;
 use rollcall_protocol::model::boxes::Boxes;
 use rollcall_protocol::model::names::RegisterId;
 
-use super::replacement::Replacement;
 use super::requests::{Outcome, Pending, check_names, closed, guarded};
-use super::writes::{InstanceTexts, cause_of_removal};
+use super::writes::InstanceTexts;
 use super::{TableHost, VirtualConnections};
 use crate::access::HeldRegistration;
 use crate::session::RefusalReason;
@@ -53,7 +52,7 @@ impl<H: TableHost> VirtualConnections<H> {
         let mut timestamp = self.condition.date_request(self.now, connection.predates_stall);
         // The timestamp distinguishes the new instances from the old ones.
         timestamp += i64::from(timestamp == connection.write_timestamp);
-        (connection.write_timestamp, self.writes.calls[call].timestamp) = (timestamp, timestamp);
+        connection.write_timestamp = timestamp;
 
         let others = connection.grants.others(&grant, |name| contains(&texts, name));
         let mut dropped = Vec::from_iter(
@@ -106,16 +105,6 @@ impl<H: TableHost> VirtualConnections<H> {
         self.end_part(call, outcome);
     }
 
-    pub(super) fn on_batch_unsupported(&mut self, number: u32, batch: SentBatch) {
-        self.settle_grants(number, &batch, false);
-        let call = &mut self.writes.calls[batch.call];
-        let Some(connection) = self.connections.get(call.id) else {
-            return self.end_part(batch.call, Err(guarded(closed())));
-        };
-        call.replacement = Some(Replacement::new(&connection.grants, &call.grant, batch.texts));
-        self.end_part(batch.call, Ok(()));
-    }
-
     /// Leaves the connection with the grants of the instances that the session has.
     fn settle_grants(&mut self, number: u32, batch: &SentBatch, is_stored: bool) {
         let call = &self.writes.calls[batch.call];
@@ -127,11 +116,8 @@ impl<H: TableHost> VirtualConnections<H> {
                 connection.grants.insert_untracked(number, name, held.clone());
             }
         }
-        for (name, text) in &batch.texts {
+        for (name, _) in &batch.texts {
             connection.grants.on_answer(number, &call.grant, name, is_stored);
-            if is_stored {
-                connection.grants.set_text(number, &call.grant, name, text.clone());
-            }
         }
         if is_stored {
             connection.grants.remove_others(&call.grant, |name| contains(&batch.texts, name));
@@ -141,6 +127,11 @@ impl<H: TableHost> VirtualConnections<H> {
             }
         }
     }
+}
+
+/// An instance `has_moved` if the call registers it under another key.
+fn cause_of_removal(has_moved: bool) -> Cause {
+    if has_moved { Cause::Replaced } else { Cause::Deregistered }
 }
 
 fn contains(texts: &InstanceTexts, name: &RegisterId) -> bool {

@@ -94,9 +94,6 @@ impl<H: TableHost> VirtualConnections<H> {
             {
                 self.respond(call, Ok(Reply::Lease(LeaseReply::Ended)))
             }
-            Some(Pending::Batch(batch)) if special == Some(VirtualOutcome::BatchUnsupported) => {
-                self.on_batch_unsupported(number, *batch)
-            }
             Some(pending) => self.complete(id, number, pending, outcome),
             None => self.on_subscribed(number, outcome),
         }

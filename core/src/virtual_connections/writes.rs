@@ -15,7 +15,6 @@ use slab::Slab;
 use smallvec::SmallVec;
 
 use super::batches::BatchAttempt;
-use super::replacement::Replacement;
 use super::requests::{Outcome, Pending, Submitted, closed, guarded};
 use super::{Reply, TableHost, VirtualConnections};
 use crate::access::{Grant, GrantTable, check_name};
@@ -26,14 +25,12 @@ use crate::session::RefusalReason;
 /// and in one frame between nodes.
 const INSTANCE_BYTES_MAX: usize = limits::JOURNAL_RECORD_BYTES_MAX - limits::FRAME_BYTES_MAX;
 /// Room for an encoded instance, apart from the text of its metadata. Escapes need more as that text grows.
-/// The connection keeps the encoded text, with its unused room.
 const INSTANCE_CAPACITY: RangeInclusive<usize> = 32..=128;
 
 /// The distinct instances of a call with their texts, ordered by id.
 pub(super) type InstanceTexts = SmallVec<[(RegisterId, String); 1]>;
 
 /// An instance as it is published.
-#[derive(Clone)]
 pub(super) struct Publication {
     pub(super) grant: Grant,
     pub(super) name: RegisterId,
@@ -92,24 +89,13 @@ pub(super) struct WriteCall<C> {
     call: C,
     pub(super) id: ConnectId,
     pub(super) grant: Grant,
-    /// The timestamp of all its instances.
-    pub(super) timestamp: i64,
     /// Its unanswered requests, and one more while it is sending.
     pub(super) unanswered: usize,
     batched: usize,
     /// The first refusal, or else a timeout.
-    pub(super) outcome: Outcome,
-    /// The remaining steps of a batch that its owner does not take whole.
-    pub(super) replacement: Option<Replacement>,
+    outcome: Outcome,
     /// Earlier calls that lost against a removal, and whose instance this call publishes in their place.
     replaced: Vec<usize>,
-}
-
-impl<C> WriteCall<C> {
-    /// A timeout is no refusal, because the session keeps the registration.
-    pub(super) fn is_refused(&self) -> bool {
-        !matches!(self.outcome, Ok(()) | Err(RefusalReason::Unconfirmed))
-    }
 }
 
 impl<H: TableHost> VirtualConnections<H> {
@@ -154,11 +140,9 @@ impl<H: TableHost> VirtualConnections<H> {
             call,
             id,
             grant: grant.clone(),
-            timestamp: 0,
             unanswered: 1,
             batched,
             outcome: Ok(()),
-            replacement: None,
             replaced: Vec::new(),
         });
         if waits {
@@ -173,15 +157,19 @@ impl<H: TableHost> VirtualConnections<H> {
         if is_batch {
             return self.send_batch(key, write.texts, BatchAttempt::First);
         }
-        let call = &mut self.writes.calls[key];
-        let (id, grant) = (call.id, call.grant.clone());
+        let (id, grant) = (self.writes.calls[key].id, self.writes.calls[key].grant.clone());
         let connection = self.connections.open_mut(id).ok_or_else(|| guarded(closed()))?;
-        call.timestamp = self.condition.date_request(self.now, connection.predates_stall);
-        connection.write_timestamp = call.timestamp;
-        if !write.texts.is_empty() {
-            self.publish_parts(key, write.texts);
+        let timestamp = self.condition.date_request(self.now, connection.predates_stall);
+        connection.write_timestamp = timestamp;
+        if let Some((name, text)) = write.texts.into_iter().next() {
+            let publication = Publication { grant, name, text };
+            let request = self.publish_part(id, &publication, timestamp);
+            self.add_part(id, key, request, Some(publication));
         } else if connection.grants.publishes(grant.service()) {
-            self.withdraw_others(key, |_| false);
+            for held in connection.grants.remove_others(&grant, |_| false) {
+                let request = self.withdraw(id, held, Cause::Deregistered);
+                self.add_part(id, key, request, None);
+            }
         } else if let Some(name) = write.deregistered {
             let request = self.end_grace(id, &grant, &name);
             self.add_part(id, key, request, None);
@@ -189,35 +177,7 @@ impl<H: TableHost> VirtualConnections<H> {
         Ok(())
     }
 
-    pub(super) fn publish_parts(
-        &mut self,
-        key: usize,
-        texts: impl IntoIterator<Item = (RegisterId, String)>,
-    ) {
-        for (name, text) in texts {
-            let WriteCall { id, timestamp, ref grant, .. } = self.writes.calls[key];
-            let publication = Publication { grant: grant.clone(), name, text };
-            let request = self.publish_part(id, &publication, timestamp);
-            self.add_part(id, key, request, Some(publication));
-        }
-    }
-
-    /// Withdraws the instances that a call does not keep. Those of a closed connection end with it.
-    pub(super) fn withdraw_others(&mut self, key: usize, keep: impl Fn(&RegisterId) -> bool) {
-        let call = &self.writes.calls[key];
-        let (id, has_timed_out) = (call.id, call.outcome.is_err());
-        let others =
-            self.connections.open_mut(id).map(|it| it.grants.remove_others(&call.grant, keep));
-        for (held, has_moved) in others.into_iter().flatten() {
-            let cause = cause_of_removal(has_moved);
-            let request = self.withdraw(id, held, cause);
-            if !has_timed_out {
-                self.add_part(id, key, request, None);
-            }
-        }
-    }
-
-    pub(super) fn add_part(
+    fn add_part(
         &mut self,
         id: ConnectId,
         call: usize,
@@ -236,15 +196,8 @@ impl<H: TableHost> VirtualConnections<H> {
         publication: Option<Publication>,
         outcome: Outcome,
     ) {
-        let is_stored = outcome.as_ref().err().is_none_or(RefusalReason::is_stored);
-        let Some(Publication { grant, name, text }) = publication.filter(|_| is_stored) else {
-            return self.end_part(call, outcome);
-        };
-        let lost = matches!(outcome, Err(RefusalReason::Superseded { .. })).then(|| text.clone());
-        if let Some(connection) = self.connections.get_mut(id) {
-            connection.grants.set_text(number, &grant, &name, text);
-        }
-        let Some(text) = lost else {
+        let has_lost = matches!(outcome, Err(RefusalReason::Superseded { .. }));
+        let Some(Publication { grant, name, text }) = publication.filter(|_| has_lost) else {
             return self.end_part(call, outcome);
         };
         // A removal stamped by a clock that runs ahead won, and a new request is stamped later. But
@@ -269,20 +222,18 @@ impl<H: TableHost> VirtualConnections<H> {
         self.end_part(call, Ok(()));
     }
 
-    /// Continues or answers the call if this was its last part, and then the calls that wait for it.
+    /// Answers the call if this was its last part, and then the calls that wait for it.
     pub(super) fn end_part(&mut self, key: usize, outcome: Outcome) {
         let (mut next, mut ended) = (Some((key, outcome)), Vec::new());
         while let Some((key, outcome)) = next.take().or_else(|| ended.pop()) {
             let call = &mut self.writes.calls[key];
-            if outcome.is_err() && !call.is_refused() {
+            // A timeout is no refusal, because the session keeps the registration.
+            if outcome.is_err() && matches!(call.outcome, Ok(()) | Err(RefusalReason::Unconfirmed))
+            {
                 call.outcome = outcome;
             }
-            if call.unanswered > 1 {
-                call.unanswered -= 1;
-            } else if let Some(replacement) = call.replacement.take() {
-                self.advance(key, replacement);
-                next = Some((key, Ok(())));
-            } else {
+            call.unanswered -= 1;
+            if call.unanswered == 0 {
                 self.finish_write(key, &mut ended);
             }
         }
@@ -319,11 +270,6 @@ impl<H: TableHost> VirtualConnections<H> {
             self.writes.queues.insert(queue_key, queue);
         }
     }
-}
-
-/// An instance `has_moved` if the call registers it under another key.
-pub(super) fn cause_of_removal(has_moved: bool) -> Cause {
-    if has_moved { Cause::Replaced } else { Cause::Deregistered }
 }
 
 fn too_many_batches() -> Refusal {

@@ -141,8 +141,8 @@ pub trait NodeIo: CoreParts {
     fn has_arrivals(&self) -> bool;
     /// Takes what has arrived on this core's links, in order.
     fn take_arrivals(&mut self) -> Vec<PeerArrival>;
-    /// The protocol of the link that carries this core's messages to a peer, if one is up.
-    fn link_protocol(&self, node: NodeId) -> Option<u8>;
+    /// Whether the link that carries this core's messages to a peer is up.
+    fn is_linked(&self, node: NodeId) -> bool;
     /// Drains the engine's messages to peers. Those without a link are dropped.
     fn send_to_peers(&mut self);
     /// Sends a lease message to a peer. Returns false if no link is up.

@@ -7,15 +7,16 @@ use std::sync::Arc;
 use std::vec;
 
 use rollcall_cluster::arrival::PeerArrival;
+use rollcall_cluster::exchange::{ToData, ToSession};
+use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{CoreId, Incarnation, NodeId};
 
 use super::follower_batches::FollowerBatches;
 use super::{ClusterTopology, SiblingMessage, WorkerEffect, WorkerHost, gateway, turn_time};
-use crate::leases::LeaseEvent;
 use crate::leases::homes::{HomeCandidate, Homes};
+use crate::leases::{LeaseEvent, LeaseMessage};
 use crate::limits;
-use crate::older_peers::{self, Translation};
 
 const ARRIVALS_PER_CLOCK_READ: usize = 32;
 
@@ -46,31 +47,22 @@ impl PeerDriver {
     pub(super) fn send(&mut self, host: &mut impl WorkerHost) {
         let now = turn_time(host);
         self.batches.exchange(now, &mut host.engine_mut().output.peers);
-        let mut messages = host.engine().output.peers.iter();
-        if messages.any(|(node, it)| older_peers::is_too_new(it, || host.link_protocol(*node))) {
-            self.translate_for_older_peers(host);
-        }
+        self.fail_unlinked_checks(host);
         host.send_to_peers();
     }
 
-    #[cold]
-    fn translate_for_older_peers(&mut self, host: &mut impl WorkerHost) {
-        let mut messages = std::mem::take(&mut host.engine_mut().output.peers);
-        let mut responses = Vec::new();
-        messages.retain_mut(|(node, message)| {
-            if !older_peers::is_too_new(message, || host.link_protocol(*node)) {
-                return true;
-            }
-            match older_peers::translate_sent(message) {
-                Translation::Rewritten => return true,
-                Translation::Answered(it) => {
-                    responses.push(PeerArrival::Message(*node, Box::new(it)))
+    /// Fails at once the checks of copies that have no link, because a query waits for each.
+    fn fail_unlinked_checks(&mut self, host: &impl WorkerHost) {
+        let messages = host.engine().output.peers.iter();
+        let responses =
+            Vec::from_iter(messages.filter_map(|(node, message)| match message.content {
+                PeerPayload::ToData(ToData::CheckCopy { token, .. }) if !host.is_linked(*node) => {
+                    let content =
+                        PeerPayload::ToSession(ToSession::CopyChecked { token, is_current: false });
+                    Some(PeerArrival::Message(*node, Box::new(PeerMessage { content, ..*message })))
                 }
-                Translation::Dropped => {}
-            }
-            false
-        });
-        host.engine_mut().output.peers = messages;
+                _ => None,
+            }));
         if !responses.is_empty() {
             let earlier = self.unhandled.take().into_iter().flatten();
             self.unhandled = Some(Vec::from_iter(earlier.chain(responses)).into_iter());
@@ -177,10 +169,7 @@ impl PeerDriver {
         true
     }
 
-    fn on_arrival(&self, host: &mut impl WorkerHost, mut arrival: PeerArrival) {
-        if let PeerArrival::Message(_, message) = &mut arrival {
-            older_peers::translate_received(message);
-        }
+    fn on_arrival(&self, host: &mut impl WorkerHost, arrival: PeerArrival) {
         match arrival {
             // An outgoing link carries only this core's messages, so the other cores need no
             // notice.
@@ -190,13 +179,8 @@ impl PeerDriver {
                 gateway::on_lease_event(host, LeaseEvent::Linked(node));
             }
             PeerArrival::Lease { sender, protocol, bytes } => {
-                match older_peers::leases::decode(&bytes, protocol, host.engine().now().wall_ms) {
-                    Some(mut message) => {
-                        older_peers::leases::assume_proofs(
-                            &mut message,
-                            protocol,
-                            host.table().guard().keys(),
-                        );
+                match LeaseMessage::decode(&bytes, protocol, host.table().guard().keys()) {
+                    Some(message) => {
                         gateway::on_lease_event(host, LeaseEvent::Message(Box::new(message)))
                     }
                     None => host.perform(WorkerEffect::MalformedLease(sender)),

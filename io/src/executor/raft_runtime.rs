@@ -16,9 +16,6 @@ use crate::runtime::{self, Timer};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExecutorRuntime;
 
-/// Another name for [`ExecutorRuntime`], for compatibility.
-pub use ExecutorRuntime as GlommioRuntime;
-
 /// The handle of a task. The task keeps running if it is dropped.
 pub struct JoinHandle<T>(runtime::TaskHandle<T>);
 

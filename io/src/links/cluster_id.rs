@@ -96,7 +96,7 @@ fn check_generation(local: &LinkEndpoint, peer: &NodeIdentity) {
 }
 
 /// Returns the authenticated node at `address`, whatever its cluster id.
-pub(super) async fn identify_any(
+async fn identify_any(
     local: &LinkEndpoint,
     address: SocketAddr,
     is_tls: bool,

@@ -26,9 +26,6 @@ use crate::executor::rt;
 use crate::sockets::peer_socket::PeerSocket;
 use crate::tls::TrustWatch;
 
-/// The first link protocol whose nodes accept an exit watch.
-const EXIT_WATCH_PROTOCOL: u8 = 11;
-
 /// An open exit watch that this node has dialed.
 #[derive(Debug)]
 pub struct ExitWatch {
@@ -49,11 +46,9 @@ pub struct PeerPort {
 pub(super) struct AcceptedWatches(RefCell<BTreeMap<NodeId, Rc<PeerSocket>>>);
 
 impl ExitWatch {
-    /// A direct link to each selected peer that accepts a watch.
+    /// A direct link to each selected peer.
     pub fn candidates(local: &LinkEndpoint, is_selected: impl Fn(NodeId) -> bool) -> Vec<LinkInfo> {
-        local.link_table().direct_link_per_node(|link| {
-            link.protocol >= EXIT_WATCH_PROTOCOL && is_selected(link.hello.identity.node)
-        })
+        local.link_table().direct_link_per_node(|link| is_selected(link.hello.identity.node))
     }
 
     /// Connects to the peer of a link. Returns `None` if the peer does not answer at its address.

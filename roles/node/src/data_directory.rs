@@ -16,7 +16,7 @@ use rollcall_raft::raft::RaftFile;
 use rollcall_raft::store::SettingsStore;
 
 use crate::error::StartError;
-use crate::{clock, login_setup, membership, release_check, time_scale};
+use crate::{clock, login_setup, membership, time_scale};
 
 /// What a start writes only after it has created the settings file. The lock comes before, and
 /// `access.root` is put into an empty directory for a recovery.
@@ -36,7 +36,7 @@ pub(crate) struct PersistedState {
 
 /// Locks the data directory, and selects the cluster secret with which it was used.
 pub(crate) fn lock_directory(config: &mut Config) -> Result<DataDirectory, StartError> {
-    let directory = release_check::lock_directory(config).map_err(StartError::unavailable)?;
+    let directory = DataDirectory::lock(&config.node.data_dir).map_err(StartError::unavailable)?;
     let is_member = directory.path().join(membership::node_id::FILE).exists();
     keys::keep_undecoded_secret(config, directory.path(), is_member)
         .map_err(StartError::unavailable)?;

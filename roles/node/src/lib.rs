@@ -20,7 +20,6 @@ mod login_setup;
 mod membership;
 mod ports;
 pub mod preflight;
-mod release_check;
 mod serving;
 mod standalone_id;
 mod startup;
@@ -33,7 +32,7 @@ use rollcall_io::host::allocator::SmallPages;
 use tikv_jemallocator::Jemalloc;
 
 pub use error::StartError;
-use startup::{start_and_serve, stop_during_startup};
+use startup::start_and_serve;
 
 /// jemalloc returns the memory of disconnected clients within seconds, even on an idle node.
 /// Pipelined registrations cost 10 % less than with glibc's allocator; single ones and fan-outs
@@ -53,9 +52,6 @@ pub fn release() -> Release<'static> {
 pub fn run(config: Config) -> Result<(), StartError> {
     executor::prepare_process();
     let control = WakeHandle::new().map_err(StartError::unavailable)?;
-    let mut signals = signal::Signals::catch(&control).map_err(StartError::unavailable)?;
-    if release_check::check(&config, &mut signals)?.is_break() {
-        return stop_during_startup();
-    }
+    let signals = signal::Signals::catch(&control).map_err(StartError::unavailable)?;
     start_and_serve(config, &control, signals)
 }

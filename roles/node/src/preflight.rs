@@ -1,5 +1,6 @@
 //! Runs the checks of a start without starting a node, and without changing or disturbing one that runs.
 
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
@@ -17,7 +18,6 @@ use super::membership::node_id;
 use crate::core_plan::assign_cores;
 use crate::data_directory::{check_settings_lost, inspect_journals};
 use crate::error::StartError;
-use crate::release_check::copy_files;
 
 /// What the checks found, apart from unusable files.
 #[derive(Debug, Default)]
@@ -100,4 +100,18 @@ fn open_files(config: &Config, directory: &Path) -> Result<(), String> {
         RaftFile::open(directory, node.0).map_err(|error| error.to_string())?;
     }
     Ok(())
+}
+
+/// Copies the files of a data directory without the journal, because opening a database may change it.
+fn copy_files(directory: &Path) -> io::Result<tempfile::TempDir> {
+    let copy = tempfile::tempdir()?;
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let path = entry.path();
+        let is_state = path.extension().is_none_or(|it| it == "redb" || it == "root");
+        if is_state && path.is_file() {
+            fs::copy(path, copy.path().join(entry.file_name()))?;
+        }
+    }
+    Ok(copy)
 }

@@ -27,7 +27,6 @@ use crate::core_client::CoreClient;
 use crate::cores::StartGate;
 use crate::error::StartError;
 use crate::membership::{self, ClusterSetup};
-use crate::release_check;
 
 /// How long open HTTP requests may take at shutdown.
 const HTTP_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -101,7 +100,6 @@ pub(crate) async fn serve(
     let member = member.transpose().map_err(StartError::unavailable)?;
     if let Some(member) = &member {
         control.set_member(Rc::clone(member));
-        rt::spawn(release_check::mark_when_joined(Rc::clone(member), config.node.data_dir.clone()));
         member.read_local_log_at_start().await;
     }
     let late_logins = control::LateLoginWatch::new(access.clone());

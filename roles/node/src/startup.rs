@@ -120,7 +120,7 @@ fn set_cluster_id(plan: &CorePlan, config: &Config, directory: &Path, stored: Op
     }
 }
 
-pub(crate) fn stop_during_startup() -> Result<(), StartError> {
+fn stop_during_startup() -> Result<(), StartError> {
     tracing::info!(target: "rollcall::node", "stopped during startup");
     Ok(())
 }

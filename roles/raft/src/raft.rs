@@ -40,7 +40,7 @@ mod voters;
 
 pub use executor::{RaftHandle, RaftOptions};
 pub use file::RaftFile;
-pub use generation::{RecoveryPoint, last_state};
+pub use generation::RecoveryPoint;
 pub use network::{InvalidRaftMessage, RaftPeers, Unreachable};
 pub use node::{RaftNode, RaftStartError};
 pub use proposals::RaftConsensus;

@@ -307,8 +307,8 @@ impl NodeIo for SimHost<'_> {
         self.engine_mut().output.peers = messages;
     }
 
-    fn link_protocol(&self, _: NodeId) -> Option<u8> {
-        Some(self.world.link_protocol)
+    fn is_linked(&self, _: NodeId) -> bool {
+        true
     }
 
     fn send_lease(&mut self, node: NodeId, message: &LeaseMessage) -> bool {

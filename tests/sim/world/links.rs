@@ -381,7 +381,7 @@ impl SimWorld {
                 PeerArrival::Lease {
                     sender: item.sender,
                     protocol: ProtocolRange::SUPPORTED.highest,
-                    bytes: message.encode(),
+                    bytes: message.encode(ProtocolRange::SUPPORTED.highest),
                 },
             );
         }

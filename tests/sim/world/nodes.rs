@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use rollcall_cluster::link::ProtocolRange;
 use rollcall_cluster::slots::plan::{self, Refill};
 use rollcall_cluster::slots::{Epoch, Slot};
 use rollcall_core::data::Data;
@@ -113,8 +112,6 @@ pub(super) struct SimWorld {
     pub(super) fixed_skews_ms: Option<Vec<u64>>,
     /// The size limit of a list at its owner.
     pub(super) list_bytes_max: usize,
-    /// The protocol of all links.
-    pub(super) link_protocol: u8,
     pub(super) omitted: Option<OmittedRule>,
     pub(super) planted: Option<PlantedBug>,
     pub(super) interests_sent: BTreeMap<(usize, u64, DataInfoId), u32>,
@@ -192,7 +189,6 @@ impl SimWorld {
             skews_ms: vec![0; nodes],
             fixed_skews_ms: None,
             list_bytes_max: usize::MAX,
-            link_protocol: ProtocolRange::SUPPORTED.highest,
             omitted: None,
             planted: None,
             interests_sent: BTreeMap::new(),

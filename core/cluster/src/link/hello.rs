@@ -60,12 +60,12 @@ pub struct ProtocolRange {
 }
 
 impl ProtocolRange {
-    /// The versions that this build supports. A release that adds a version raises only `highest`.
-    pub const SUPPORTED: Self = Self { lowest: 10, highest: 17 };
+    /// The versions that this build supports: that of the previous release, and its own.
+    pub const SUPPORTED: Self = Self { lowest: 16, highest: 17 };
 
-    /// The release that added the lowest supported version. It also supports the version before it, so
-    /// a rolling upgrade of an older cluster passes through it.
-    pub const OLDEST_RELEASE: &str = "0.7.0";
+    /// The release whose highest version is the lowest supported one. A rolling upgrade of an older
+    /// cluster passes through it.
+    pub const OLDEST_RELEASE: &str = "0.13.0";
 
     /// Whether all of these versions are below the supported ones.
     pub(super) fn is_retired(self) -> bool {

@@ -7,10 +7,6 @@ use super::frame::LinkFrameError;
 use super::hello::{DialTarget, NodeIdentity, ProtocolRange};
 use rollcall_protocol::model::names::NodeId;
 
-/// A node that cannot join does not vote, so stopping an older node could cost the Raft majority.
-const ROLLBACK_ADVICE: &str =
-    "if the newer node cannot join the cluster, roll it back before you stop another node";
-
 /// Why this node refuses a link.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LinkRefusal {
@@ -225,8 +221,7 @@ impl fmt::Display for LinkRefusalReason {
             Self::Timeout => "the handshake timed out",
             Self::Full => "the peer has reached its limit of cluster connections",
             Self::Version => {
-                let release = ProtocolRange::OLDEST_RELEASE;
-                return write!(f, "the nodes have no protocol version in common: upgrade the older node; a rolling upgrade from a release before {release} must pass through {release}; {ROLLBACK_ADVICE}");
+                return write!(f, "the nodes have no protocol version in common: {}", upgrade_path());
             }
             Self::Cluster => "the peer belongs to another cluster: compare [cluster] name on both nodes, and check that neither data directory comes from another cluster",
             Self::Secret => "the cluster secrets differ: compare [cluster] secret_file on both nodes",
@@ -267,12 +262,17 @@ impl LinkRefusal {
 
 /// What to do about a peer with these versions, none of which this node supports.
 fn version_remedy(theirs: ProtocolRange) -> String {
-    if theirs.is_retired() {
-        let release = ProtocolRange::OLDEST_RELEASE;
-        format!("upgrade the older node to Rollcall {release} first; {ROLLBACK_ADVICE}")
-    } else {
-        "upgrade the older node".to_owned()
-    }
+    if theirs.is_retired() { upgrade_path() } else { "upgrade the older node".to_owned() }
+}
+
+/// A node that cannot join does not vote, so stopping an older node could cost the Raft majority.
+fn upgrade_path() -> String {
+    let release = ProtocolRange::OLDEST_RELEASE;
+    format!(
+        "if a node runs a release before {release}, upgrade to {release} first, or stop all nodes and then \
+         start this release on each; if the newer node cannot join the cluster, roll it back before you \
+         stop another node"
+    )
 }
 
 /// Formats a clock skew as `12 s ahead of` or `12 s behind`.

@@ -38,9 +38,7 @@ mod kind {
     pub(super) const REPLICA_ACK: u8 = 9;
     pub(super) const RESYNC: u8 = 10;
     pub(super) const RECOVERY_RESPONSE: u8 = 11;
-    /// Since link protocol 16.
     pub(super) const CHECK_COPY: u8 = 12;
-    /// Since link protocol 16.
     pub(super) const COPY_IS_CURRENT: u8 = 13;
 }
 

@@ -244,11 +244,6 @@ impl ConfigCommand {
         }
     }
 
-    /// Whether only a store of [records](crate::MetaCommand::UseRecords) can take the command.
-    pub fn needs_records(&self) -> bool {
-        self.layout() >= EntryLayout::Record
-    }
-
     /// Whether only [upgraded](crate::MetaCommand::Upgrade) settings can take the command.
     pub fn needs_upgrade(&self) -> bool {
         self.entries().iter().any(|it| it.needs_upgrade())

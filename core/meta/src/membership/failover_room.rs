@@ -21,9 +21,6 @@ use crate::cluster::ClusterState;
 use crate::limits;
 use rollcall_protocol::model::names::{CoreId, NodeId};
 
-/// The first link protocol whose health reports and summaries have these figures.
-pub const FAILOVER_ROOM_PROTOCOL: u8 = 11;
-
 /// A node's memory budget, and the part that its own clients use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientMemory {

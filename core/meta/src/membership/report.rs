@@ -47,7 +47,7 @@ pub struct HealthReport {
     /// Its signs of overload. They are sent after the condition.
     #[serde(skip)]
     pub load: LoadSigns,
-    /// Its memory figures. Link protocol 11 sends them after the signs of overload.
+    /// Its memory figures. They are sent after the signs of overload.
     #[serde(skip)]
     pub memory: NodeMemory,
 }
@@ -85,7 +85,7 @@ pub struct HealthSummary {
     /// The members with signs of overload. They are sent after the summary.
     #[serde(skip)]
     pub loads: Vec<(NodeId, LoadSigns)>,
-    /// The members' memory figures. Link protocol 11 sends them after the signs of overload.
+    /// The members' memory figures. They are sent after the signs of overload.
     #[serde(skip)]
     pub failover_room: FailoverRoom,
     /// The sender's highest link protocol, which the recipient knows from the handshake.

@@ -14,8 +14,6 @@ use serde::{Deserialize, Serialize};
 use super::{ANONYMOUS, AdminRole, ImportState, Pattern, Permission, STORE_GROUP, UserPatterns};
 use rollcall_protocol::model::names::{DataInfoId, OwnerTag};
 
-/// The first link protocol whose nodes know roles.
-pub const ROLE_PROTOCOL: u8 = 13;
 /// The instance id that tells a role from a key in their group.
 const STORE_INSTANCE_ID: &str = "ROLE";
 

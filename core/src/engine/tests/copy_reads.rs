@@ -1,12 +1,12 @@
 //! Tests of the queries that a node answers from its own copy.
 
 use rollcall_cluster::exchange::{ToData, ToSession};
+use rollcall_cluster::peer_message::PeerMessage;
 use rollcall_cluster::slots::SlotRow;
 use rollcall_protocol::nacos::InstanceFilter;
 
 use super::trio::*;
 use super::*;
-use crate::older_peers::{self, Translation};
 use crate::session::SessionOptions;
 use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, ListLookup, Projection};
 
@@ -198,25 +198,19 @@ fn a_full_cache_keeps_its_size_and_still_takes_a_popular_service() {
 }
 
 #[test]
-fn a_check_for_an_older_or_unlinked_owner_fails_on_this_node() {
+fn a_query_subscribes_if_its_check_fails() {
     let mut cluster = one_service();
     cluster.begin_query(FOLLOWER, 0);
     let engine = cluster.nodes.engine(FOLLOWER);
     engine.settle();
     engine.handle_due();
-    let (owner, mut check) = engine.output.peers.pop().expect("a check");
-
-    let protocols = [None, Some(10), Some(15), Some(16)];
-    assert_eq!(
-        protocols.map(|it| older_peers::is_too_new(&check, || it)),
-        [true, true, true, false]
-    );
-    let Translation::Answered(mut response) = older_peers::translate_sent(&mut check) else {
-        panic!("an older owner has no such request");
+    let (owner, check) = engine.output.peers.pop().expect("a check");
+    let PeerPayload::ToData(ToData::CheckCopy { token, .. }) = check.content else {
+        panic!("{check:?}");
     };
-    // A node that has asked may return with an older release.
-    assert!(older_peers::is_too_new(&response, || Some(15)));
-    assert!(matches!(older_peers::translate_sent(&mut response), Translation::Dropped));
+
+    let content = PeerPayload::ToSession(ToSession::CopyChecked { token, is_current: false });
+    let response = PeerMessage { content, ..check };
     engine.on_peer_message(owner, Box::new(response));
     cluster.run();
 

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use rollcall_cluster::history::Cause;
+use rollcall_cluster::link::ProtocolRange;
+use rollcall_meta_core::auth::AccessKeys;
 use rollcall_protocol::model::names::{CoreId, Incarnation, NodeCore};
 
 use super::*;
 use crate::leases::homes::HomeCandidate;
-use crate::older_peers;
 
 pub(super) const CORES: u16 = 2;
 const CHECKED_PUBLISHES_MAX: usize = 100;
@@ -59,7 +60,7 @@ impl TestCluster {
             failures: VecDeque::new(),
             unanswered: None,
             reply: None,
-            protocol: older_peers::leases::PROOF_PROTOCOL,
+            protocol: ProtocolRange::SUPPORTED.highest,
             last_ticket: 0,
         };
         (1..=nodes).for_each(|node| cluster.start(NodeId(node)));
@@ -149,9 +150,9 @@ impl TestCluster {
                     self.handle(at, LeaseEvent::Unsent(message));
                 }
                 LeaseEffect::ToNode(node, message) => {
-                    let bytes = older_peers::leases::encode(&message, self.protocol);
+                    let bytes = message.encode(self.protocol);
                     let message =
-                        older_peers::leases::decode(&bytes, self.protocol, self.now.wall_ms)
+                        LeaseMessage::decode(&bytes, self.protocol, &AccessKeys::default())
                             .expect("it decodes");
                     self.handle(NodeCore { node, ..at }, LeaseEvent::Message(Box::new(message)));
                 }

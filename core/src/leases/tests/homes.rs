@@ -1,16 +1,14 @@
 //! Tests of forwarding, handovers and copies among three nodes.
 
 use rollcall_cluster::history::Cause;
+use rollcall_cluster::link::ProtocolRange;
 use rollcall_protocol::model::names::NodeCore;
 
 use super::*;
-use crate::older_peers::TYPED_PROTOCOL;
-use crate::older_peers::leases::{PROOF_PROTOCOL, TEXT_AGE_PROTOCOL};
 
 /// Each case on links with each form of the messages.
 fn on_all_protocols<T: Copy>(cases: [T; 4]) -> impl Iterator<Item = (u8, T)> {
-    [10, TYPED_PROTOCOL, TEXT_AGE_PROTOCOL, PROOF_PROTOCOL]
-        .into_iter()
+    (ProtocolRange::SUPPORTED.lowest..=ProtocolRange::SUPPORTED.highest)
         .flat_map(move |protocol| cases.map(|case| (protocol, case)))
 }
 

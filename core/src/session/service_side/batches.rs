@@ -77,25 +77,21 @@ impl ServiceHandler<'_> {
         let Some(batch) = registrations.batches.take_answered(service, token) else {
             return;
         };
-        let outcome = match verdict {
+        match verdict {
             BatchVerdict::Accepted { hidden, listed } => {
                 let lists_kept = listed == Some(registrations.digest_after(&batch));
                 if self.side.reads.is_used() {
                     self.note_written(service);
                 }
                 let hidden = BTreeMap::from_iter(hidden);
-                return self.record_batch(batch, Recording::Accepted { hidden, lists_kept });
+                self.record_batch(batch, Recording::Accepted { hidden, lists_kept });
             }
-            // An earlier owner or a resync may have listed it.
-            BatchVerdict::Unsupported if batch.is_repeated => {
-                return self.record_batch(batch, Recording::Undecided);
+            BatchVerdict::Refused(limit) => {
+                registrations.release_room(&batch);
+                self.send_held_removals(batch.held_removals);
+                self.answer_batch(batch.origin, batch.service, Err(limit.into()));
             }
-            BatchVerdict::Unsupported => Ok(VirtualOutcome::BatchUnsupported),
-            BatchVerdict::Refused(limit) => Err(limit.into()),
-        };
-        registrations.release_room(&batch);
-        self.send_held_removals(batch.held_removals);
-        self.answer_batch(batch.origin, batch.service, outcome);
+        }
     }
 
     /// Each gets the claim that is active by now as its successor.

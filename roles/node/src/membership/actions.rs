@@ -8,9 +8,7 @@ use rollcall_cluster::slots::SlotTable;
 use rollcall_core::worker::{ClusterTopology, ToCore};
 use rollcall_io::executor::rt;
 use rollcall_io::links::refuses_connections;
-use rollcall_meta_core::membership::{
-    Action, Event, FAILOVER_ROOM_PROTOCOL, HealthReport, HealthSummary,
-};
+use rollcall_meta_core::membership::{Action, Event, HealthReport, HealthSummary};
 use rollcall_meta_core::{MetaCommand, drained};
 use rollcall_protocol::model::names::NodeId;
 use rollcall_raft::database::encode;
@@ -19,14 +17,10 @@ use super::member::ClusterMember;
 use super::messages::{LeaseRenewal, RENEW, ROUND_REQUEST};
 use super::notices;
 
-/// A `HealthReport` and then its `condition` and `load` fields, to the leader, without a response.
-pub(super) const HEALTH_REPORT_WITH_LOAD: LinkTopic = LinkTopic(9);
-/// A `HealthSummary` and then its `loads` field, from the leader, without a response.
-pub(super) const HEALTH_SUMMARY_WITH_LOADS: LinkTopic = LinkTopic(10);
-/// The content of [`HEALTH_REPORT_WITH_LOAD`] and then the `memory` field. It replaces that topic in link protocol 11.
-pub(super) const HEALTH_REPORT_WITH_MEMORY: LinkTopic = LinkTopic(13);
-/// The content of [`HEALTH_SUMMARY_WITH_LOADS`] and then the `failover_room` field. It replaces that topic in link protocol 11.
-pub(super) const HEALTH_SUMMARY_WITH_MEMORY: LinkTopic = LinkTopic(14);
+/// A `HealthReport` and then its `condition`, `load` and `memory` fields, to the leader, without a response.
+pub(super) const HEALTH_REPORT: LinkTopic = LinkTopic(13);
+/// A `HealthSummary` and then its `loads` and `failover_room` fields, from the leader, without a response.
+pub(super) const HEALTH_SUMMARY: LinkTopic = LinkTopic(14);
 
 impl ClusterMember {
     pub(super) fn perform(self: &Rc<Self>, action: Action) {
@@ -146,27 +140,13 @@ impl ClusterMember {
     }
 
     fn send_report(&self, leader: NodeId, report: &HealthReport) {
-        let with_load = (report, report.condition, report.load);
-        if self.takes_memory_figures(leader) {
-            self.notify(&[leader], HEALTH_REPORT_WITH_MEMORY, &encode(&(with_load, report.memory)));
-        } else {
-            self.notify(&[leader], HEALTH_REPORT_WITH_LOAD, &encode(&with_load));
-        }
+        let body = encode(&(report, report.condition, report.load, report.memory));
+        self.notify(&[leader], HEALTH_REPORT, &body);
     }
 
     fn send_summary(&self, nodes: &[NodeId], summary: &HealthSummary) {
-        let (current, older): (Vec<_>, Vec<_>) =
-            nodes.iter().partition(|&&node| self.takes_memory_figures(node));
-        let with_loads = (summary, &summary.loads);
-        let with_memory = encode(&(with_loads, &summary.failover_room));
-        self.notify(&current, HEALTH_SUMMARY_WITH_MEMORY, &with_memory);
-        if !older.is_empty() {
-            self.notify(&older, HEALTH_SUMMARY_WITH_LOADS, &encode(&with_loads));
-        }
-    }
-
-    fn takes_memory_figures(&self, node: NodeId) -> bool {
-        self.links.protocol(node).is_some_and(|protocol| protocol >= FAILOVER_ROOM_PROTOCOL)
+        let body = encode(&(summary, &summary.loads, &summary.failover_room));
+        self.notify(nodes, HEALTH_SUMMARY, &body);
     }
 
     fn notify(&self, nodes: &[NodeId], topic: LinkTopic, body: &[u8]) {

@@ -21,7 +21,7 @@ pub(super) const RENEW: LinkTopic = LinkTopic(4);
 pub(super) const TRANSFER: LinkTopic = LinkTopic(7);
 /// An `Option<ClockSkew>` from the leader, answered by the Unix time in milliseconds. A node may leave it unserved.
 pub(super) const READ_CLOCK: LinkTopic = LinkTopic(11);
-/// A `RoundRequest` to the leader, without a response. Since link protocol 10.
+/// A `RoundRequest` to the leader, without a response.
 pub(super) const ROUND_REQUEST: LinkTopic = LinkTopic(12);
 
 /// A node's heartbeat to the leader.

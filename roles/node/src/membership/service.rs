@@ -8,10 +8,7 @@ use rollcall_io::links::{LinkService, ReplyFuture};
 use rollcall_meta_core::membership::{Event, HealthReport, HealthSummary};
 use rollcall_raft::database::{decode, encode};
 
-use super::actions::{
-    HEALTH_REPORT_WITH_LOAD, HEALTH_REPORT_WITH_MEMORY, HEALTH_SUMMARY_WITH_LOADS,
-    HEALTH_SUMMARY_WITH_MEMORY,
-};
+use super::actions::{HEALTH_REPORT, HEALTH_SUMMARY};
 use super::member::ClusterMember;
 use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, READ_CLOCK, RENEW, ROUND_REQUEST, TRANSFER};
 
@@ -54,17 +51,11 @@ impl LinkService for MembershipService {
                 }
                 None
             }
-            HEALTH_REPORT_WITH_LOAD => decode(&body).map(|(report, condition, load)| {
-                Event::Report(node, HealthReport { condition, load, ..report })
-            }),
-            HEALTH_REPORT_WITH_MEMORY => decode(&body).map(|(report, condition, load, memory)| {
+            HEALTH_REPORT => decode(&body).map(|(report, condition, load, memory)| {
                 Event::Report(node, HealthReport { condition, load, memory, ..report })
             }),
-            HEALTH_SUMMARY_WITH_MEMORY => decode(&body).map(|(summary, loads, failover_room)| {
+            HEALTH_SUMMARY => decode(&body).map(|(summary, loads, failover_room)| {
                 Event::Summary(node, HealthSummary { loads, failover_room, protocol, ..summary })
-            }),
-            HEALTH_SUMMARY_WITH_LOADS => decode(&body).map(|(summary, loads)| {
-                Event::Summary(node, HealthSummary { loads, protocol, ..summary })
             }),
             ROUND_REQUEST => decode(&body).map(|request| Event::RoundRequest(node, request)),
             _ => None,

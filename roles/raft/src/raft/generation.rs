@@ -36,11 +36,6 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 }
 
-/// The state after all entries of a file, whether or not they are committed. `None` if it is damaged.
-pub fn last_state(file: &RaftFile) -> Option<ClusterState> {
-    replay(file).ok().map(|applied| applied.state)
-}
-
 fn replay(file: &RaftFile) -> Result<AppliedState, RaftFileError> {
     let mut applied = AppliedState::load(file)?.unwrap_or_default();
     let next = applied.last.map_or(0, |last| last.index + 1);

@@ -8,7 +8,7 @@ use rollcall_core::leases::LeaseMessage;
 use rollcall_core::worker::{
     ChannelInput, CoreReport, CoreSample, NodeIo, ProbeEvent, SiblingMessage,
 };
-use rollcall_core::{data, older_peers, session};
+use rollcall_core::{data, session};
 use rollcall_io::clock::{Clock, CoreClock};
 use rollcall_io::executor::mesh::MeshAddress;
 use rollcall_io::file::DiskErrorKind;
@@ -149,8 +149,8 @@ impl NodeIo for CoreIo {
         messenger.map(PeerMessenger::take).unwrap_or_default()
     }
 
-    fn link_protocol(&self, node: NodeId) -> Option<u8> {
-        self.messenger()?.protocol(node)
+    fn is_linked(&self, node: NodeId) -> bool {
+        self.messenger().is_some_and(|it| it.protocol(node).is_some())
     }
 
     fn send_to_peers(&mut self) {
@@ -168,7 +168,7 @@ impl NodeIo for CoreIo {
     }
 
     fn send_lease(&mut self, node: NodeId, message: &LeaseMessage) -> bool {
-        let encode = |protocol| older_peers::leases::encode(message, protocol);
+        let encode = |protocol| message.encode(protocol);
         self.messenger().is_some_and(|messenger| messenger.send_lease(node, encode))
     }
 

@@ -13,7 +13,7 @@ pub struct BackupArgs {
     #[arg(value_name = "FILE")]
     pub file: Option<PathBuf>,
     /// The same as FILE
-    #[arg(short, long, alias = "file", value_name = "FILE", conflicts_with = "file")]
+    #[arg(short, long, value_name = "FILE", conflicts_with = "file")]
     pub output: Option<PathBuf>,
     /// Omit the config entries
     #[arg(long)]

@@ -20,7 +20,7 @@ pub struct HistoryArgs {
     #[arg(long, value_name = "HOST[:PORT]", value_parser = address)]
     pub address: Option<String>,
     /// Application name of the client
-    #[arg(long, alias = "application", value_name = "NAME")]
+    #[arg(long, value_name = "NAME")]
     pub app: Option<String>,
     /// Start: an age such as 10m, or a UTC time such as 2026-03-01T03:00
     #[arg(long, value_name = "TIME", value_parser = time)]

@@ -18,7 +18,6 @@ pub struct ImportNacosArgs {
     /// Name of a Nacos administrator
     #[arg(
         long,
-        alias = "user",
         value_name = "NAME",
         env = "NACOS_USERNAME",
         hide_env_values = true,

@@ -1,11 +1,9 @@
-//! A node refuses a cluster that is older than 0.7.0, but a stray node of such a release stops nothing.
+//! A node refuses the links of releases before 0.13.0, and logs the remedy. They change nothing on it.
 
-use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::thread;
 use std::time::SystemTime;
-use std::{fs, thread};
 
 use rollcall_cluster::link::{
     Advertised, DialTarget, Handshake, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles,
@@ -13,18 +11,22 @@ use rollcall_cluster::link::{
 };
 use rollcall_protocol::model::names::NodeId;
 use rollcall_tests::cluster::{SECRET, restart_all};
-use rollcall_tests::program::{Addresses, wait};
-use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, eventually, wait_for};
+use rollcall_tests::{Cluster, Rollcall, eventually, wait_for};
 
-const UNAVAILABLE: i32 = 69;
+const REMEDY: &str = "upgrade to 0.13.0 first, or stop all nodes";
+/// The protocols of 0.1.0, 0.6.0 and 0.12.0. All releases have the same layout of the hello.
+const OLDER: [ProtocolRange; 3] = [
+    ProtocolRange { lowest: 1, highest: 1 },
+    ProtocolRange { lowest: 8, highest: 9 },
+    ProtocolRange { lowest: 10, highest: 15 },
+];
 
 fn wall_ms() -> u64 {
     let now = SystemTime::UNIX_EPOCH.elapsed().expect("a clock");
     u64::try_from(now.as_millis()).expect("a clock")
 }
 
-/// The hello of a node that runs 0.6.0.
-fn old_hello(address: SocketAddr) -> Hello {
+fn old_hello(address: SocketAddr, protocols: ProtocolRange) -> Hello {
     let identity = NodeIdentity {
         cluster: "prod".into(),
         cluster_id: Some(7),
@@ -33,7 +35,7 @@ fn old_hello(address: SocketAddr) -> Hello {
         name: "old-node".into(),
         incarnation: 9,
         roles: Roles::ALL,
-        protocols: ProtocolRange { lowest: 8, highest: 9 },
+        protocols,
         advertised: Advertised { links: address.to_string().into(), clients: None },
     };
     Hello {
@@ -67,115 +69,83 @@ fn complete(mut stream: TcpStream, mut handshake: Handshake, mut out: Vec<u8>) -
 }
 
 /// Accepts handshakes as an old node until the tests end.
-fn listen_as_old_node(address: SocketAddr) {
+fn listen_as_old_node(address: SocketAddr, protocols: ProtocolRange) {
     let listener = wait_for("the port is free", || TcpListener::bind(address).ok());
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            complete(stream, Handshake::accept(old_hello(address), secret(), [9; 32]), Vec::new());
+            complete(
+                stream,
+                Handshake::accept(old_hello(address, protocols), secret(), [9; 32]),
+                Vec::new(),
+            );
         }
     });
 }
 
-fn dial_as_old_node(from: SocketAddr, to: SocketAddr) -> Option<()> {
+fn dial_as_old_node(from: SocketAddr, to: SocketAddr, protocols: ProtocolRange) -> Option<()> {
     let mut out = Vec::new();
-    let handshake = Handshake::dial(old_hello(from), secret(), [9; 32], &mut out);
+    let handshake = Handshake::dial(old_hello(from, protocols), secret(), [9; 32], &mut out);
     complete(TcpStream::connect(to).ok()?, handshake, out)
 }
 
-fn assert_start_is_refused(options: &Options, directory: &Path) {
-    let mut process =
-        options.command(&Addresses::free(), directory).spawn().expect("the binary runs");
-    let status = wait(&mut process, WAIT_TIMEOUT);
-    let errors = io::read_to_string(process.stderr.take().expect("it was piped")).expect("text");
-
-    assert_eq!(status.code(), Some(UNAVAILABLE), "{errors}");
-    assert!(errors.contains("old-node") && errors.contains("to Rollcall 0.7.0 first"), "{errors}");
-}
-
-fn wait_for_marker(node: &Rollcall) {
-    eventually("the node has recorded its join", || {
-        node.data_dir().join("protocol-10.checked").exists()
+fn wait_for_remedy(node: &Rollcall, cause: &str) {
+    eventually("the node logs the remedy", || {
+        node.log().iter().any(|line| line.contains(cause) && line.contains(REMEDY))
     });
 }
 
-/// When a path and everything below it were last modified.
-fn modification_times(path: &Path) -> BTreeMap<PathBuf, SystemTime> {
-    let modified = fs::metadata(path).and_then(|it| it.modified()).expect("the path exists");
-    let children = fs::read_dir(path).into_iter().flatten().flatten();
-    children
-        .flat_map(|it| modification_times(&it.path()))
-        .chain([(path.to_owned(), modified)])
-        .collect()
-}
-
 #[test]
-fn a_new_node_refuses_an_older_cluster_without_creating_its_directory() {
-    let cluster = Cluster::new();
-    listen_as_old_node(cluster.peer_addresses[1]);
+fn a_node_that_an_older_one_dials_logs_the_remedy() {
+    for protocols in OLDER {
+        let cluster = Cluster::new();
+        let addresses = &cluster.peer_addresses;
+        let node = Rollcall::with(cluster.options(0).set("cluster.meta", addresses[0]));
 
-    for options in [cluster.options(0), cluster.non_meta_options("guest")] {
-        assert_start_is_refused(&options, &cluster.data_dir(0));
+        assert_eq!(dial_as_old_node(addresses[1], addresses[0], protocols), None);
 
-        assert!(!cluster.data_dir(0).exists());
+        wait_for_remedy(&node, &format!("the peer supports protocol versions {protocols}"));
     }
 }
 
 #[test]
-fn the_only_meta_node_refuses_older_members_without_changing_its_directory() {
-    let cluster = Cluster::new();
-    let addresses = &cluster.peer_addresses;
-    let options = cluster.options(0).set("cluster.meta", addresses[0]);
-    let directory = cluster.data_dir(0);
-    let mut meta = Rollcall::on(options.clone(), &directory);
-    let mut guest = Rollcall::with(
-        cluster
-            .non_meta_options("guest")
-            .set("cluster.meta", addresses[0])
-            .set("cluster.listen", addresses[1]),
-    );
-    wait_for_marker(&meta);
-    meta.kill_now();
-    guest.kill_now();
-    listen_as_old_node(addresses[1]);
-    // An older release takes the lock after a rollback.
-    fs::File::open(directory.join("lock"))
-        .and_then(|lock| lock.set_modified(SystemTime::now()))
-        .expect("a writable file");
-    let before = modification_times(&directory);
+fn a_node_that_dials_an_older_one_logs_the_remedy() {
+    for protocols in OLDER {
+        let cluster = Cluster::new();
+        listen_as_old_node(cluster.peer_addresses[1], protocols);
 
-    assert_start_is_refused(&options, &directory);
-
-    assert_eq!(modification_times(&directory), before);
+        for options in [cluster.options(0), cluster.non_meta_options("guest")] {
+            wait_for_remedy(&Rollcall::launch(options), "no protocol version in common");
+        }
+    }
 }
 
 #[test]
-fn a_start_that_reached_no_peer_does_not_end_the_checks() {
+fn a_majority_of_empty_nodes_founds_no_cluster_beside_an_older_node() {
     let cluster = Cluster::new();
-    let mut node = Rollcall::launch(cluster.options(0));
-    eventually("the node has started", || !node.logged("starting in cluster mode").is_empty());
-    node.kill_now();
-    listen_as_old_node(cluster.peer_addresses[1]);
+    let older = cluster.peer_addresses[2];
+    listen_as_old_node(older, OLDER[2]);
 
-    assert_start_is_refused(&cluster.options(0), node.data_dir());
+    let nodes = [0, 1].map(|index| Rollcall::launch(cluster.options(index)));
+
+    for node in &nodes {
+        wait_for_remedy(node, "no protocol version in common");
+        // The node has the response of the other empty one, and still waits.
+        eventually("only the older node is missing", || {
+            node.log().iter().any(|line| line.contains(&format!("no response from {older}\"")))
+        });
+        assert!(node.logged("bootstrapping a new cluster").is_empty());
+    }
 }
 
 #[test]
 fn a_stray_old_node_prevents_neither_a_restart_nor_a_join() {
     let cluster = Cluster::new();
-    let addresses = &cluster.peer_addresses;
     let mut nodes = cluster.start_all();
-    nodes.iter().for_each(wait_for_marker);
     nodes.iter_mut().for_each(Rollcall::kill_now);
-    listen_as_old_node(addresses[2]);
+    listen_as_old_node(cluster.peer_addresses[2], OLDER[2]);
 
     restart_all(&mut nodes[..2]);
     let _guest = Rollcall::with(cluster.non_meta_options("guest"));
 
-    assert_eq!(dial_as_old_node(addresses[2], addresses[0]), None);
-    eventually("the refused link names the release to pass through", || {
-        nodes[0]
-            .log()
-            .iter()
-            .any(|line| line.contains("to Rollcall 0.7.0 first") && line.contains("roll it back"))
-    });
+    wait_for_remedy(&nodes[0], "no protocol version in common");
 }

@@ -50,9 +50,7 @@ use settings::SettingsWriter;
 pub(crate) use drills::run_drills;
 pub(crate) use full_budget::run_full_budget;
 pub(in crate::world) use gateway::{GatewayInput, GatewaySockets, SimGateway};
-pub(crate) use refusals::{
-    run_batch_faults, run_partial_refusals, run_refusals, run_refusals_on_older_links,
-};
+pub(crate) use refusals::{run_batch_faults, run_partial_refusals, run_refusals};
 pub(in crate::world) use releases::config_key;
 pub(crate) use skewed_move::run_skewed_move;
 

@@ -151,7 +151,7 @@ fn both_ends_of_a_link_to_an_older_release_name_the_release_to_pass_through() {
 
     for side in Pair::new(older, hello(1)).outcomes() {
         let refusal = side.expect_err("no common protocol").to_string();
-        assert!(refusal.contains("0.7.0"), "{refusal}");
+        assert!(refusal.contains("upgrade to 0.13.0 first, or stop all nodes"), "{refusal}");
     }
 }
 

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use rollcall_cluster::digest::ClaimDigest;
 use rollcall_core::access::{Caller, Guard, Protocol};
-use rollcall_core::older_peers::TYPED_PROTOCOL;
 use rollcall_meta_core::auth::Permission;
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::model::version::DatumVersion;
@@ -43,17 +42,12 @@ type Listed = Vec<(String, f64)>;
 type BatchSource = fn(&mut SimWorld, usize, &Contender) -> Vec<Instance>;
 
 pub(crate) fn run_refusals(seed: u64) -> Result<(), String> {
-    run_rounds(seed, TYPED_PROTOCOL, |world, number, _| world.random_batch(number))
+    run_rounds(seed, |world, number, _| world.random_batch(number))
 }
 
 /// Like [`run_refusals`], with batches that repeat accepted instances.
 pub(crate) fn run_partial_refusals(seed: u64) -> Result<(), String> {
-    run_rounds(seed, TYPED_PROTOCOL, SimWorld::partial_batch)
-}
-
-/// Like [`run_partial_refusals`], on links that carry no batch, so that a refused one must be undone.
-pub(crate) fn run_refusals_on_older_links(seed: u64) -> Result<(), String> {
-    run_rounds(seed, TYPED_PROTOCOL - 1, SimWorld::partial_batch)
+    run_rounds(seed, SimWorld::partial_batch)
 }
 
 /// The clients use the nodes that do not own the service at first. Their batches always fit.
@@ -95,9 +89,8 @@ fn settled_world(seed: u64) -> Result<SimWorld, String> {
     Ok(world)
 }
 
-fn run_rounds(seed: u64, link_protocol: u8, source: BatchSource) -> Result<(), String> {
+fn run_rounds(seed: u64, source: BatchSource) -> Result<(), String> {
     let mut world = settled_world(seed)?;
-    world.link_protocol = link_protocol;
     let mut clients = NODE_OF_CLIENT.map(|node| world.open_contender(node));
     for _ in 0..ROUNDS {
         world.contend(&mut clients, source, |_| {})?;
@@ -150,7 +143,7 @@ impl SimWorld {
                     let weight = 1_000.0 + ticket as f64;
                     let was_listed =
                         ever_listed.iter().flat_map(|it| &it.1).any(|it| it.1 == weight);
-                    if was_listed && self.link_protocol >= TYPED_PROTOCOL {
+                    if was_listed {
                         self.report(format!("a part of the refused call {ticket} was listed"));
                     }
                 }
