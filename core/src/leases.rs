@@ -59,8 +59,7 @@ pub use key::{LeaseClient, LeaseKey};
 pub use message::{LeaseContent, LeaseMessage, OfferOutcome};
 pub use request::{LeaseAction, LeaseReply, LeaseRequest};
 
-pub(crate) use message::{CallId, LeaseOffer, LeaseWrite};
-pub(crate) use request::LeaseTerms;
+pub(crate) use message::LeaseWrite;
 
 /// How far this machine's clock is ahead of the monotonic one. That one starts with the process,
 /// and a lease that another node offers may have been renewed before then.

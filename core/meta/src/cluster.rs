@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 use serde::{Deserialize, Serialize};
 
 use super::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
+use crate::FileFormat;
 use crate::limits;
 use rollcall_cluster::link::{Advertised, Roles};
 use rollcall_cluster::slots::assigner::NodeZones;
@@ -22,7 +23,7 @@ use rollcall_protocol::model::names::{Incarnation, Name, NodeId};
 use uploads::Uploads;
 
 pub use encoded::EncodedState;
-pub use round::{ROUND_PROTOCOL, TableRound};
+pub use round::TableRound;
 pub use uploads::{CommandPiece, CommandPieces};
 
 /// The permanent id of a cluster, independent of its name. The bootstrapping node chooses it at
@@ -58,18 +59,18 @@ pub enum ClusterCommand {
     /// A piece of a large `Admin` command. The last one applies that command and has its result. It needs
     /// upgraded settings.
     Piece(CommandPiece),
-    /// Adds nodes and changes slots in one step. The first one excludes nodes below link protocol 10.
+    /// Adds nodes and changes slots in one step.
     Round(TableRound),
 }
 
 impl ClusterCommand {
-    /// The first link protocol that has the command.
-    pub fn protocol(&self) -> u8 {
+    /// The format of the files that store the command.
+    pub fn file_format(&self) -> FileFormat {
         match self {
-            Self::Admin(command) => command.protocol(),
-            Self::Piece(_) => super::UPGRADE_PROTOCOL,
-            Self::Round(_) => ROUND_PROTOCOL,
-            _ => 1,
+            Self::Admin(command) => command.file_format(),
+            Self::Piece(_) => FileFormat::Upgraded,
+            Self::Round(_) => FileFormat::Rounds,
+            _ => FileFormat::Settings,
         }
     }
 
@@ -332,9 +333,13 @@ impl ClusterState {
         self.uses_rounds
     }
 
-    /// The first link protocol whose nodes can read this state and its log.
-    pub fn protocol(&self) -> u8 {
-        self.settings.protocol().max(if self.uses_rounds { ROUND_PROTOCOL } else { 1 })
+    /// The format of the files that store this state and its log.
+    pub fn file_format(&self) -> FileFormat {
+        self.settings.file_format().max(if self.uses_rounds {
+            FileFormat::Rounds
+        } else {
+            FileFormat::Settings
+        })
     }
 
     fn adopt(&mut self, state: MetaState) -> CommandResult {

@@ -35,10 +35,7 @@ pub use gray::{
 pub use key::{ConfigKey, DEFAULT_NAMESPACE, InvalidConfigKey};
 pub use percent::{InvalidPercent, Percent};
 pub use queue::ConfigWriteQueue;
-pub use refusal::{
-    CONFIG_PROTOCOL, ConfigPart, ConfigRefusal, ConfigResult, DraftScope, EXTENDED_RECORD_PROTOCOL,
-    RECORD_PROTOCOL, UnconfirmedEntry,
-};
+pub use refusal::{ConfigPart, ConfigRefusal, ConfigResult, DraftScope, UnconfirmedEntry};
 pub(super) use sharing::shared;
 pub use store::ConfigStore;
 pub use version::{

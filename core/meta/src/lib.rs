@@ -20,6 +20,7 @@ pub mod config_store;
 pub mod consensus;
 mod difference;
 pub mod drained;
+mod file_format;
 pub mod leases;
 pub mod limits;
 pub mod membership;
@@ -42,17 +43,15 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use difference::SettingsDifference;
+pub use file_format::FileFormat;
 pub use state::MetaState;
 
 use config_store::{
-    BatchContext, CONFIG_PROTOCOL, ConfigBatch, ConfigCommand, ConfigKey, ConfigRefusal,
-    ConfigResult, EXTENDED_RECORD_PROTOCOL, EntryLayout, HistoryCursor, RECORD_PROTOCOL,
+    BatchContext, ConfigBatch, ConfigCommand, ConfigKey, ConfigRefusal, ConfigResult, EntryLayout,
+    HistoryCursor,
 };
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::{DataInfoId, Name};
-
-/// The first link protocol whose nodes can read [upgraded](MetaCommand::Upgrade) settings.
-pub const UPGRADE_PROTOCOL: u8 = 8;
 
 /// A change to the admin settings. Any timestamp is part of the command, so applying it is
 /// deterministic.
@@ -114,9 +113,9 @@ pub enum MetaCommand {
         /// As for `SetSwitch`.
         version: i64,
     },
-    /// Changes config entries. Since link protocol 4.
+    /// Changes config entries.
     Config(ConfigCommand),
-    /// The `Config` commands that a node has collected. Since link protocol 4.
+    /// The `Config` commands that a node has collected.
     ConfigBatch(ConfigBatch),
     /// Upgrades the settings for good. They then have a history of config entries and higher
     /// limits, and take large commands in pieces. Only the first such command takes effect.
@@ -124,9 +123,9 @@ pub enum MetaCommand {
     /// A `ConfigBatch` whose changes enter the history. It needs upgraded settings.
     RecordedBatch(ConfigBatch, BatchContext),
     /// Like `Upgrade`, but also stores config entries as records for good, which gray versions
-    /// need. Since link protocol 9.
+    /// need.
     UseRecords(HistoryCursor),
-    /// Like `UseRecords`, but also allows drafts, percentages and approvals. Since link protocol 15.
+    /// Like `UseRecords`, but also allows drafts, percentages and approvals.
     UseExtendedRecords(HistoryCursor),
 }
 
@@ -159,15 +158,15 @@ impl MetaCommand {
         matches!(self, Self::Config(_) | Self::ConfigBatch(_) | Self::RecordedBatch(..))
     }
 
-    /// The first link protocol that has the command. It selects the format of the files that store it.
-    pub fn protocol(&self) -> u8 {
+    /// The format of the files that store the command.
+    pub fn file_format(&self) -> FileFormat {
         match self {
-            _ if self.layout() == EntryLayout::Extended => EXTENDED_RECORD_PROTOCOL,
-            _ if self.layout() == EntryLayout::Record => RECORD_PROTOCOL,
-            Self::Upgrade(_) | Self::RecordedBatch(..) => UPGRADE_PROTOCOL,
-            Self::Config(command) if command.needs_upgrade() => UPGRADE_PROTOCOL,
-            Self::Config(_) | Self::ConfigBatch(_) => CONFIG_PROTOCOL,
-            _ => 1,
+            _ if self.layout() == EntryLayout::Extended => FileFormat::ExtendedRecords,
+            _ if self.layout() == EntryLayout::Record => FileFormat::Records,
+            Self::Upgrade(_) | Self::RecordedBatch(..) => FileFormat::Upgraded,
+            Self::Config(command) if command.needs_upgrade() => FileFormat::Upgraded,
+            Self::Config(_) | Self::ConfigBatch(_) => FileFormat::Configs,
+            _ => FileFormat::Settings,
         }
     }
 

@@ -415,9 +415,7 @@ impl Membership {
                         self.time_scale.on_result(outcome.ok().map(|it| it.is_ok()));
                     }
                     (Some(Purpose::Leave), Ok(_)) => self.lifecycle.on_departure_committed(),
-                    (Some(Purpose::Import), outcome) => {
-                        self.import.on_result(outcome.ok(), &mut self.proposals, out);
-                    }
+                    (Some(Purpose::Import), Ok(_)) => self.import.on_committed(),
                     _ => {}
                 }
             }

@@ -15,13 +15,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::config_store::{
-    ConfigStore, ConfigVersion, EXTENDED_RECORD_PROTOCOL, EntryLayout, RECORD_PROTOCOL,
-};
+use super::config_store::{ConfigStore, ConfigVersion, EntryLayout};
 use super::{
     AppliedCommand, Blacklist, Effect, MetaCommand, MetaRefusal, OffApp, OffClient,
     RegistrationSide, Switch, replicas_id,
 };
+use crate::FileFormat;
 use crate::limits;
 use groups::GroupIndex;
 use rollcall_protocol::model::clients::ClientSelector;
@@ -40,7 +39,7 @@ pub struct MetaState {
     pub(super) provided: BTreeMap<DataInfoId, Provided>,
     #[serde(skip)]
     groups: GroupIndex,
-    /// Not part of this encoding, which earlier releases must be able to read. A cluster's snapshot
+    /// Not part of this encoding, which stored states fix. A cluster's snapshot
     /// and the settings file store the entries separately.
     #[serde(skip)]
     configs: ConfigStore,
@@ -148,29 +147,24 @@ impl MetaState {
         self.configs.layout() == EntryLayout::Extended
     }
 
-    /// Whether this command would be the first that a supported release cannot read.
-    pub fn excludes_releases_with(&self, command: &MetaCommand) -> bool {
-        command.layout() > self.configs.layout()
+    /// Whether the config store is in use, and [`MetaCommand::UseExtendedRecords`] has yet to raise its format.
+    pub fn has_older_format(&self) -> bool {
+        !self.uses_extended_records() && (self.is_upgraded || self.configs.is_used())
     }
 
-    /// Whether the settings should be upgraded before this command, if all nodes allow it.
+    /// Whether the settings should be upgraded before this command.
     pub fn wants_upgrade(&self, command: &MetaCommand) -> bool {
         !self.is_upgraded && (command.is_large() || self.is_near_shared_limits())
     }
 
-    /// Whether settings that are not upgraded could not hold this content.
-    pub fn needs_upgrade(&self) -> bool {
-        self.uses_records() || self.configs.needs_upgrade() || self.has_outgrown_shared_limits()
-    }
-
-    /// The first link protocol whose nodes can be in a cluster with these settings.
-    pub fn protocol(&self) -> u8 {
+    /// The format of the files that store these settings.
+    pub fn file_format(&self) -> FileFormat {
         match (self.is_upgraded, self.configs.is_used()) {
-            _ if self.uses_extended_records() => EXTENDED_RECORD_PROTOCOL,
-            _ if self.uses_records() => RECORD_PROTOCOL,
-            (true, _) => super::UPGRADE_PROTOCOL,
-            (false, true) => super::config_store::CONFIG_PROTOCOL,
-            (false, false) => 1,
+            _ if self.uses_extended_records() => FileFormat::ExtendedRecords,
+            _ if self.uses_records() => FileFormat::Records,
+            (true, _) => FileFormat::Upgraded,
+            (false, true) => FileFormat::Configs,
+            (false, false) => FileFormat::Settings,
         }
     }
 

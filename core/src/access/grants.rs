@@ -456,12 +456,13 @@ mod tests {
         }
 
         let is_kept = |id: &RegisterId| *id == RegisterId::new("kept");
-        let removed = table.remove_others(&grant(&guard, "b", "shop"), is_kept);
+        let grant = grant(&guard, "b", "shop");
+        let others = table.others(&grant, is_kept);
+        let mut removed = Vec::from_iter(
+            others.map(|(held, has_moved)| (has_moved, held.session_id.owner_tag())),
+        );
 
-        let describe = |(held, has_moved): &(HeldRegistration, bool)| {
-            (*has_moved, held.session_id.owner_tag())
-        };
-        let mut removed: Vec<_> = removed.iter().map(describe).collect();
+        assert_eq!(table.remove_others(&grant, is_kept).len(), 2);
         removed.sort();
         let tag = |name| Some(OwnerTag::of(name));
         assert_eq!(removed, [(false, tag("b")), (true, tag("a"))]);

@@ -59,7 +59,10 @@ impl PeerDriver {
                 PeerPayload::ToData(ToData::CheckCopy { token, .. }) if !host.is_linked(*node) => {
                     let content =
                         PeerPayload::ToSession(ToSession::CopyChecked { token, is_current: false });
-                    Some(PeerArrival::Message(*node, Box::new(PeerMessage { content, ..*message })))
+                    Some(PeerArrival::Message(
+                        *node,
+                        Box::new(PeerMessage { content, ..**message }),
+                    ))
                 }
                 _ => None,
             }));
@@ -179,7 +182,8 @@ impl PeerDriver {
                 gateway::on_lease_event(host, LeaseEvent::Linked(node));
             }
             PeerArrival::Lease { sender, protocol, bytes } => {
-                match LeaseMessage::decode(&bytes, protocol, host.table().guard().keys()) {
+                let decoded = LeaseMessage::decode(&bytes, protocol, host.table().guard().keys());
+                match decoded {
                     Some(message) => {
                         gateway::on_lease_event(host, LeaseEvent::Message(Box::new(message)))
                     }

@@ -409,10 +409,7 @@ impl AdminSettings {
             MetaCommand::Shutdown { requested } => {
                 requested != self.state().is_shutdown_requested()
             }
-            MetaCommand::Upgrade(_) => !self.state().is_upgraded(),
-            MetaCommand::UseRecords(_) | MetaCommand::UseExtendedRecords(_) => {
-                self.state().excludes_releases_with(&command)
-            }
+            MetaCommand::UseExtendedRecords(_) => !self.state().uses_extended_records(),
             // The others raise a version.
             _ => true,
         });

@@ -158,6 +158,7 @@ impl Control {
         self.phase.set(NodePhase::Serving);
         rt::spawn(Rc::clone(self).announce_ready());
         rt::spawn(Rc::clone(self).sweep_config_history());
+        rt::spawn(Rc::clone(self).raise_format());
         let mut stop = None;
         let mut drained = 0;
         let mut cpu_wait = CpuWaitMeter::of_this_thread();
@@ -307,6 +308,30 @@ impl Control {
             Some(member) => Box::pin(Rc::clone(member).commit_admin_command(command)),
             None => Rc::clone(&settings).propose_standalone(command),
         })
+    }
+
+    /// Raises a config store of an earlier release to the current format. An unused store gets that format
+    /// with its first write, so that it can still take over the history of a single node.
+    async fn raise_format(self: Rc<Self>) {
+        let is_due = || self.settings.state().has_older_format();
+        if let Some(member) = self.member.get() {
+            member.wait_joined().await;
+            // A node without a link may run a release that cannot read the format.
+            while is_due() && !member.is_linked_to_all() {
+                rt::sleep(limits::FORMAT_RAISE_POLL_INTERVAL).await;
+            }
+        }
+        if !is_due() {
+            return;
+        }
+        match self.settings.upgrade(&self.committer()).await {
+            Ok(()) => {
+                tracing::info!(target: "rollcall::control", "raised the format of the config store")
+            }
+            Err(error) => {
+                tracing::warn!(target: "rollcall::control", %error, "cannot raise the format of the config store; its next write does that")
+            }
+        }
     }
 
     /// Deletes the versions that expire while nothing is written.

@@ -4,7 +4,6 @@ mod actions;
 mod change_signal;
 mod client_balance;
 mod clocks;
-mod config_store_support;
 mod config_store_sync;
 mod downtime;
 mod exits;

@@ -13,11 +13,7 @@ use std::time::{Duration, Instant};
 
 use redb::{Builder, Database, ReadableDatabase, TableDefinition, WriteTransaction};
 use rollcall_io::file::check_regular_file;
-use rollcall_meta_core::UPGRADE_PROTOCOL;
-use rollcall_meta_core::cluster::ROUND_PROTOCOL;
-use rollcall_meta_core::config_store::{
-    CONFIG_PROTOCOL, EXTENDED_RECORD_PROTOCOL, RECORD_PROTOCOL,
-};
+use rollcall_meta_core::FileFormat;
 use serde::de::DeserializeOwned;
 
 /// The table for the file's metadata and other single values.
@@ -35,9 +31,9 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct DatabaseSpec {
     /// The file name in the data directory.
     pub(crate) file: &'static str,
-    /// The format version that this build writes, which earlier releases read too.
+    /// The format version of a file without config entries.
     pub(crate) format: u32,
-    /// The version that it writes instead once a cluster has config entries.
+    /// The version for config entries without a history.
     pub(crate) format_with_configs: u32,
     /// The version for upgraded settings.
     pub(crate) upgraded_format: u32,
@@ -116,15 +112,15 @@ impl DatabaseSpec {
         Ok(OpenedDatabase { path, database, is_new, format })
     }
 
-    /// The format version for content that needs this link protocol.
-    pub(crate) fn format_for(&self, protocol: u8) -> u32 {
-        match protocol {
-            ..CONFIG_PROTOCOL => self.format,
-            CONFIG_PROTOCOL..UPGRADE_PROTOCOL => self.format_with_configs,
-            UPGRADE_PROTOCOL..RECORD_PROTOCOL => self.upgraded_format,
-            RECORD_PROTOCOL..ROUND_PROTOCOL => self.record_format,
-            ROUND_PROTOCOL..EXTENDED_RECORD_PROTOCOL => self.round_format,
-            EXTENDED_RECORD_PROTOCOL.. => self.extended_format,
+    /// The version number of a format in this file.
+    pub(crate) fn format_for(&self, format: FileFormat) -> u32 {
+        match format {
+            FileFormat::Settings => self.format,
+            FileFormat::Configs => self.format_with_configs,
+            FileFormat::Upgraded => self.upgraded_format,
+            FileFormat::Records => self.record_format,
+            FileFormat::Rounds => self.round_format,
+            FileFormat::ExtendedRecords => self.extended_format,
         }
     }
 

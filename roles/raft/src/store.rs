@@ -11,6 +11,7 @@ mod history;
 use std::path::{Path, PathBuf};
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use rollcall_meta_core::FileFormat;
 use rollcall_meta_core::cluster::ClusterId;
 use rollcall_meta_core::config_store::{ConfigStore, ConfigVersion, EntryLayout};
 use rollcall_meta_core::{MetaCommand, MetaState};
@@ -30,7 +31,7 @@ const SPEC: DatabaseSpec = DatabaseSpec {
     file: "operators.redb",
     // Increase this whenever `MetaCommand` or `MetaState` changes.
     format: 2,
-    // The same layout. An earlier release must not run on the data of a cluster that it cannot join.
+    // The same layout.
     format_with_configs: 3,
     upgraded_format: 4,
     record_format: 5,
@@ -272,15 +273,6 @@ impl SettingsStore {
         Ok(state.with_configs(self.configs.clone()))
     }
 
-    fn format_of(&self, state: &MetaState) -> u32 {
-        match self.cluster {
-            Some(_) => SPEC.format_for(state.protocol()),
-            None if state.uses_records() => SPEC.format_for(state.protocol()),
-            None if state.needs_upgrade() => SPEC.upgraded_format,
-            None => SPEC.format,
-        }
-    }
-
     /// Writes the entries of `state`, the staged versions, and the format version for a file with them.
     fn write_configs(
         &mut self,
@@ -289,7 +281,7 @@ impl SettingsStore {
         state: &MetaState,
     ) -> Result<(), redb::Error> {
         let versions = std::mem::take(&mut self.staged);
-        set_format(write, self.format_of(state))?;
+        set_format(write, SPEC.format_for(state.file_format()))?;
         if let Some(retention) = self.retention
             && (!versions.is_empty() || stored.cursor() != state.configs().cursor())
         {
@@ -337,14 +329,15 @@ impl SettingsStore {
         commands: &[MetaCommand],
         after: &MetaState,
     ) -> Result<(), redb::Error> {
-        let logged = commands.iter().filter(|command| command.protocol() == 1);
+        let logged =
+            commands.iter().filter(|command| command.file_format() == FileFormat::Settings);
         let encoded: Vec<_> = logged.map(encode).collect();
         let log_bytes = self.log_bytes + encoded.iter().map(Vec::len).sum::<usize>();
         let next = self.next + encoded.len() as u64;
         let commands_max = LOG_COMMANDS_MAX.max(after.record_count() as u64 / 2);
         // The format decides under which limits the whole log is replayed.
         let has_other_limits =
-            self.is_log_upgraded != (self.format_of(after) >= SPEC.upgraded_format);
+            self.is_log_upgraded != (SPEC.format_for(after.file_format()) >= SPEC.upgraded_format);
         if log_bytes > self.state_bytes.max(LOG_BYTES_MIN)
             || next > commands_max
             || has_other_limits
@@ -384,7 +377,7 @@ impl SettingsStore {
         write.commit()?;
         self.configs = state.configs().clone();
         (self.next, self.log_bytes, self.state_bytes) = (0, 0, bytes.len());
-        self.is_log_upgraded = self.format_of(state) >= SPEC.upgraded_format;
+        self.is_log_upgraded = SPEC.format_for(state.file_format()) >= SPEC.upgraded_format;
         Ok(())
     }
 }

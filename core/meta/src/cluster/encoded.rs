@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use super::ClusterState;
-use super::encoding::{WithStore, protocol_of};
+use super::encoding::{WithStore, format_of};
+use crate::FileFormat;
 use crate::config_store::{ConfigEntry, shared};
 
 /// The marker and the number of entries.
@@ -51,9 +52,9 @@ impl EncodedState {
         self.len() == 0
     }
 
-    /// The first link protocol that can decode the state.
-    pub fn protocol(&self) -> u8 {
-        protocol_of(&self.read(0, 1))
+    /// The format of a file that stores the state.
+    pub fn file_format(&self) -> FileFormat {
+        format_of(&self.read(0, 1))
     }
 
     /// Appends the next bytes.
@@ -198,7 +199,7 @@ mod tests {
         for command in whole.map(ClusterCommand::Admin).into_iter().chain(pieces) {
             state.apply(command).unwrap();
             let (plain, sent) = (bincode::serialize(&state).unwrap(), EncodedState::of(&state));
-            assert_eq!(sent.protocol(), state.settings.protocol());
+            assert_eq!(sent.file_format(), state.settings.file_format());
             let mut with_rounds = state.clone();
             with_rounds.apply(ClusterCommand::Round(TableRound::default())).unwrap();
             assert_eq!(EncodedState::of(&with_rounds).decode(), Some(with_rounds));

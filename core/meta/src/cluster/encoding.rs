@@ -1,8 +1,8 @@
 //! The encoding of the cluster state in snapshots.
 //!
-//! Link protocols 1 to 3 know only the fields of the state. The first is an option, so they begin
+//! A state without config entries has only its fields. The first is an option, so it begins
 //! with the byte 0 or 1. A state that has used its configuration store begins with the byte 2 and
-//! that store, which makes an earlier release fail at once. An upgraded state begins with the byte 3,
+//! that store. An upgraded state begins with the byte 3,
 //! the store, the end of its history and the incomplete commands. With the byte 4 instead, its entries
 //! can be records. A state that uses rounds begins with the byte 5, the store, whether its entries can be
 //! records, the optional end of its history, and the incomplete commands. A state with extended records begins
@@ -13,11 +13,10 @@ use std::fmt;
 use serde::de::{self, DeserializeOwned, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{ClusterState, ROUND_PROTOCOL, Uploads};
-use crate::config_store::{
-    CONFIG_PROTOCOL, ConfigStore, EXTENDED_RECORD_PROTOCOL, EntryLayout, RECORD_PROTOCOL,
-};
-use crate::{MetaState, UPGRADE_PROTOCOL};
+use super::{ClusterState, Uploads};
+use crate::FileFormat;
+use crate::MetaState;
+use crate::config_store::{ConfigStore, EntryLayout};
 
 const NONE: u8 = 0;
 const SOME: u8 = 1;
@@ -30,21 +29,21 @@ const EXTENDED: u8 = 6;
 const PARTS_MAX: usize = 6;
 
 impl ClusterState {
-    /// Whether an encoded state needs a release that supports config entries.
+    /// Whether an encoded state has a store of config entries.
     pub fn has_configs(encoded: &[u8]) -> bool {
-        protocol_of(encoded) >= CONFIG_PROTOCOL
+        format_of(encoded) >= FileFormat::Configs
     }
 }
 
-/// The first link protocol that can decode a state with this beginning.
-pub(super) fn protocol_of(encoded: &[u8]) -> u8 {
+/// The format of a file that stores a state with this beginning.
+pub(super) fn format_of(encoded: &[u8]) -> FileFormat {
     match encoded.first() {
-        Some(&EXTENDED) => EXTENDED_RECORD_PROTOCOL,
-        Some(&WITH_ROUNDS) => ROUND_PROTOCOL,
-        Some(&WITH_RECORDS) => RECORD_PROTOCOL,
-        Some(&UPGRADED) => UPGRADE_PROTOCOL,
-        Some(&WITH_CONFIGS) => CONFIG_PROTOCOL,
-        _ => 1,
+        Some(&EXTENDED) => FileFormat::ExtendedRecords,
+        Some(&WITH_ROUNDS) => FileFormat::Rounds,
+        Some(&WITH_RECORDS) => FileFormat::Records,
+        Some(&UPGRADED) => FileFormat::Upgraded,
+        Some(&WITH_CONFIGS) => FileFormat::Configs,
+        _ => FileFormat::Settings,
     }
 }
 

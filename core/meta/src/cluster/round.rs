@@ -5,9 +5,6 @@ use serde::{Deserialize, Serialize};
 use super::{ClusterApplied, ClusterState, NodeRecord};
 use rollcall_cluster::slots::TableChange;
 
-/// The first link protocol whose nodes can read a [`TableRound`].
-pub const ROUND_PROTOCOL: u8 = 10;
-
 /// Parts that are applied in order. An obsolete or refused part is skipped.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableRound {

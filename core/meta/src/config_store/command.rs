@@ -23,7 +23,7 @@ pub enum ConfigCondition {
     Md5(Name),
     /// There is none, or one with this MD5.
     Md5OrAbsent(Name),
-    /// There is a draft, with this [revision](super::Draft::revision). Since link protocol 15.
+    /// There is a draft, with this [revision](super::Draft::revision).
     Revision(Name),
 }
 
@@ -47,7 +47,7 @@ pub enum ConfigCommand {
         /// Whether they replace existing entries. Otherwise those stay as they are.
         overwrite: bool,
     },
-    /// Changes a gray version, if there is one. Since link protocol 9.
+    /// Changes a gray version, if there is one.
     Gray {
         /// The key of its entry.
         key: ConfigKey,
@@ -55,13 +55,13 @@ pub enum ConfigCommand {
         expected: ConfigCondition,
         change: GrayChange,
     },
-    /// Removes an entry and its gray versions. Since link protocol 9.
+    /// Removes an entry and its gray versions.
     RemoveWithGray {
         key: ConfigKey,
         /// The condition for the ordinary version.
         expected: ConfigCondition,
     },
-    /// Changes a draft, if there is one. Since link protocol 15.
+    /// Changes a draft, if there is one.
     Draft {
         /// The key of its entry.
         key: ConfigKey,
@@ -88,7 +88,7 @@ pub enum GrayChange {
         /// The time, in Unix milliseconds.
         at_ms: u64,
     },
-    /// The version for a percentage gets at least as high a percentage. Since link protocol 15.
+    /// The version for a percentage gets at least as high a percentage.
     Raise(Percent),
 }
 

@@ -30,20 +30,17 @@ pub(super) struct EntryMap {
 pub(super) struct Totals {
     pub(super) content_bytes: usize,
     pub(super) memory_bytes: usize,
-    pub(super) needing_upgrade: usize,
 }
 
 impl Totals {
     pub(super) fn add(&mut self, entry: &ConfigEntry) {
         self.content_bytes += entry.content_bytes();
         self.memory_bytes += entry.memory_bytes();
-        self.needing_upgrade += usize::from(entry.needs_upgrade());
     }
 
     pub(super) fn remove(&mut self, entry: &ConfigEntry) {
         self.content_bytes -= entry.content_bytes();
         self.memory_bytes -= entry.memory_bytes();
-        self.needing_upgrade -= usize::from(entry.needs_upgrade());
     }
 }
 

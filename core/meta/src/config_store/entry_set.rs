@@ -29,7 +29,6 @@ impl EntrySet {
         Totals {
             content_bytes: all.iter().map(|it| it.content_bytes).sum(),
             memory_bytes: all.iter().map(|it| it.memory_bytes).sum(),
-            needing_upgrade: all.iter().map(|it| it.needing_upgrade).sum(),
         }
     }
 

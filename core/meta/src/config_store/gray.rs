@@ -51,9 +51,7 @@ enum Selector {
 enum EncodedRule {
     Beta(Name),
     Tag(Name),
-    /// Since link protocol 15.
     Percent(Percent),
-    /// Since link protocol 15.
     Draft(Box<Draft>),
 }
 

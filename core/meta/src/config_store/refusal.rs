@@ -7,13 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::percent::Percent;
 use crate::limits;
 
-/// The first link protocol whose nodes can read config entries.
-pub const CONFIG_PROTOCOL: u8 = 4;
-/// The first link protocol whose nodes can read entries that are stored as records, and so gray versions.
-pub const RECORD_PROTOCOL: u8 = 9;
-/// The first link protocol whose nodes can read drafts, percentages and approvals.
-pub const EXTENDED_RECORD_PROTOCOL: u8 = 15;
-
 const UNPREPARED: &str = "the config store is not prepared for this change yet; retry";
 
 /// The number of entries that a command added, changed or removed, or why it was refused.

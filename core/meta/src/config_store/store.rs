@@ -221,11 +221,6 @@ impl ConfigStore {
         self.entries.totals().memory_bytes
     }
 
-    /// Whether only upgraded settings can hold some of the entries.
-    pub fn needs_upgrade(&self) -> bool {
-        self.entries.totals().needing_upgrade > 0
-    }
-
     /// The end of the history, once it has begun.
     pub fn cursor(&self) -> Option<HistoryCursor> {
         self.cursor
@@ -284,7 +279,7 @@ impl ConfigStore {
         Self { batches: self.batches.clone(), cursor: self.cursor, ..store }
     }
 
-    /// Whether the store has been written to. A cluster then needs link protocol 4 for good.
+    /// Whether the store has been written to.
     pub fn is_used(&self) -> bool {
         !self.is_empty() || !self.batches.is_empty()
     }
@@ -298,8 +293,7 @@ impl ConfigStore {
         versions.chain(before.drafts.changes_to(&after.drafts))
     }
 
-    /// The command for a cluster that is not upgraded, and so takes no context. This replica decides
-    /// on the kept attributes and on the memory limit instead.
+    /// The command that has the effect of a write without its context: with the kept attributes.
     pub fn without_context(
         &self,
         write: &ConfigWrite,
@@ -329,7 +323,7 @@ impl ConfigStore {
     /// A batch that has no effect if another edit is applied between this state and the batch.
     ///
     /// Edits that start from the same state get the same sequence number, and the store applies each
-    /// number once. Release 0.6.0 does that too, so this needs no condition that it could not read.
+    /// number once.
     pub fn edit_batch(&self, command: ConfigCommand) -> ConfigBatch {
         let last = self.batches.iter().rfind(|it| it.writer == EDIT_WRITER);
         let sequence = last.map_or(1, |it| it.sequence.saturating_add(1));

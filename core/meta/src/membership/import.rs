@@ -1,20 +1,18 @@
 //! Imports the admin settings of a node that ran standalone, before it joins.
 //!
 //! They are imported if the cluster has none of its own, or only a part of these, as after an
-//! interrupted import. Otherwise the cluster's settings win, and the node keeps a backup. A node
-//! waits until all members of the cluster support its settings.
+//! interrupted import. Otherwise the cluster's settings win, and the node keeps a backup.
 //!
 //! The node records its id for the time of the import. It then resumes after a restart whatever
 //! others have written, and no node joins a new cluster that has only a part of the settings.
 
 use super::Turn;
 use super::event::{Action, Notice};
-use super::proposals::{Proposals, Purpose};
-use crate::cluster::{ClusterCommand, ClusterRefusal, ClusterState, CommandResult};
+use super::proposals::Purpose;
+use crate::cluster::{ClusterCommand, ClusterState};
 use crate::cluster_settings::{first_user_id, importer_id, is_record};
-use crate::config_store::ConfigRefusal;
 use crate::state::{FIRST_USER_VERSION, Quota};
-use crate::{MetaCommand, MetaRefusal, MetaState};
+use crate::{MetaCommand, MetaState};
 use rollcall_protocol::model::names::DataInfoId;
 
 #[derive(Debug)]
@@ -29,8 +27,6 @@ pub(super) struct SettingsImport {
     unanswered: usize,
     /// The record of the import is being removed, or has been.
     is_ending: bool,
-    /// The last logged reason why the cluster takes no config entries yet.
-    obstacle: Option<ClusterRefusal>,
 }
 
 impl SettingsImport {
@@ -42,7 +38,6 @@ impl SettingsImport {
             lacking: None,
             unanswered: 0,
             is_ending: false,
-            obstacle: None,
         }
     }
 
@@ -50,26 +45,10 @@ impl SettingsImport {
         self.standalone.is_some()
     }
 
-    /// `result` is `None` if the command is not known to be committed.
-    pub(super) fn on_result(
-        &mut self,
-        result: Option<CommandResult>,
-        proposals: &mut Proposals,
-        out: &mut Vec<Action>,
-    ) {
-        match result {
-            None => {}
-            Some(Err(refusal)) if is_temporary(&refusal) => {
-                proposals.cancel(Purpose::Import);
-                if self.obstacle.replace(refusal.clone()).as_ref() != Some(&refusal) {
-                    out.push(Action::Log(Notice::Refused(refusal)));
-                }
-            }
-            Some(_) => {
-                self.is_up_to_date = true;
-                self.unanswered = self.unanswered.saturating_sub(1);
-            }
-        }
+    /// A command is known to be committed, whatever its result.
+    pub(super) fn on_committed(&mut self) {
+        self.is_up_to_date = true;
+        self.unanswered = self.unanswered.saturating_sub(1);
     }
 
     /// Returns whether the import is over.
@@ -139,14 +118,6 @@ fn record(settings: &MetaState, importer: Option<String>) -> MetaCommand {
         Some(value) => MetaCommand::Put { data_info_id, version, value },
         None => MetaCommand::Remove { data_info_id, version },
     }
-}
-
-fn is_temporary(refusal: &ClusterRefusal) -> bool {
-    use ConfigRefusal::{GrayNotSupported, NotExtended};
-    matches!(
-        refusal,
-        ClusterRefusal::Admin(MetaRefusal::Config(GrayNotSupported { .. } | NotExtended))
-    )
 }
 
 /// The commands that add to `into` what it lacks of `from`. Each cluster has its own records,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::event::{Action, Source};
 use super::steady_clock::SteadyTime;
+use crate::FileFormat;
 use crate::cluster::ClusterCommand;
 use crate::consensus::ProposalId;
 use crate::limits;
@@ -33,7 +34,9 @@ impl Purpose {
     /// How many commands may be in flight, with this one. Those with config entries are large.
     fn window(self, command: &ClusterCommand) -> usize {
         match self {
-            Self::Import if command.protocol() == 1 => limits::IMPORT_COMMANDS_IN_FLIGHT_MAX,
+            Self::Import if command.file_format() == FileFormat::Settings => {
+                limits::IMPORT_COMMANDS_IN_FLIGHT_MAX
+            }
             _ => 1,
         }
     }

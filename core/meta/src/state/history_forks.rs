@@ -2,7 +2,7 @@
 //!
 //! A recovery can lose the last changes, whose numbers later changes then get. A node that has the lost
 //! ones must drop exactly those. So the history continues under another random number, and a stored
-//! value records where each earlier one was left. Release 0.5.0 ignores it, and fetches all versions again.
+//! value records where each earlier one was left.
 
 use super::MetaState;
 use crate::Effect;

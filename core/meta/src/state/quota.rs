@@ -103,7 +103,7 @@ pub enum StorageFull {
     Bytes(Quota, usize),
     /// The settings are not upgraded, and clients have filled their share.
     #[error(
-        "the quota of {0} is full: until all nodes run 0.5.0 or later, persistent instances, overrides, \
+        "the quota of {0} is full: until the next write has upgraded the settings, persistent instances, overrides, \
          service settings and namespaces share {count} entries and {bytes} bytes",
         count = limits::NACOS_PERSISTENT_MAX,
         bytes = limits::NACOS_PERSISTENT_BYTES_MAX
@@ -150,15 +150,6 @@ impl MetaState {
                     >= limits::NACOS_PERSISTENT_BYTES_MAX)
     }
 
-    /// Whether the last command could have had another result without the upgrade.
-    pub(super) fn has_outgrown_shared_limits(&self) -> bool {
-        // The shared limit also counts the value that is being replaced.
-        let bytes_max = limits::PROVIDED_BYTES_MAX - 2 * limits::HTTP_BODY_BYTES_MAX;
-        self.is_upgraded
-            && (self.provided.len() >= limits::PROVIDED_VALUES_MAX
-                || self.provided_bytes > bytes_max)
-    }
-
     /// Checks that a value fits. Before the upgrade, the oldest removal makes room for a new one.
     pub(super) fn check_room(&mut self, id: &DataInfoId, bytes: usize) -> Result<(), MetaRefusal> {
         if self.is_upgraded {
@@ -177,8 +168,8 @@ impl MetaState {
         Ok(())
     }
 
-    /// Makes room for one more removal. A store within the shared limits forgets none, so that an
-    /// earlier release can replay its commands.
+    /// Makes room for one more removal. A store within the shared limits forgets none, so that a
+    /// stored log is replayed with the results that it had.
     pub(super) fn trim_removals(&mut self, quota: Quota) {
         let limit = limits::QUOTA_REMOVALS;
         while self.is_upgraded && self.provided.len() > limits::PROVIDED_VALUES_MAX {

@@ -210,7 +210,7 @@ fn a_query_subscribes_if_its_check_fails() {
     };
 
     let content = PeerPayload::ToSession(ToSession::CopyChecked { token, is_current: false });
-    let response = PeerMessage { content, ..check };
+    let response = PeerMessage { content, ..*check };
     engine.on_peer_message(owner, Box::new(response));
     cluster.run();
 

@@ -5,6 +5,7 @@ use rollcall_cluster::link::ProtocolRange;
 use rollcall_protocol::model::names::NodeCore;
 
 use super::*;
+use crate::leases::message::{CallId, LeaseOffer};
 
 /// Each case on links with each form of the messages.
 fn on_all_protocols<T: Copy>(cases: [T; 4]) -> impl Iterator<Item = (u8, T)> {

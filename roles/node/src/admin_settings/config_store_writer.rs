@@ -16,7 +16,7 @@ use rollcall_io::executor::rt;
 use rollcall_io::host;
 use rollcall_meta_core::config_store::{
     BatchContext, ConfigBatch, ConfigRefusal, ConfigResult, ConfigStore, ConfigWrite,
-    ConfigWriteQueue, HistoryCursor,
+    ConfigWriteQueue, EntryLayout, HistoryCursor,
 };
 use rollcall_meta_core::consensus::NotCommitted;
 use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal};
@@ -127,59 +127,10 @@ impl AdminSettings {
     /// Commits a write together with those that wait beside it.
     pub(crate) fn write_config(
         self: &Rc<Self>,
-        write: ConfigWrite,
-        commit: Commit,
-    ) -> Pending<WriteResult> {
-        let is_ready = write.command.layout() <= self.state().configs().layout();
-        if is_ready || !self.config_writer.is_enabled {
-            return self.enqueue_config(write, commit);
-        }
-        let settings = Rc::clone(self);
-        Box::pin(async move {
-            let result = match settings.prepare_layout(&write, &commit).await {
-                Ok(None) => return settings.enqueue_config(write, commit).await,
-                Ok(Some(result)) => outcome_of(result),
-                Err(error) => Err(error),
-            };
-            settings.config_writer.count(&result);
-            result
-        })
-    }
-
-    /// Prepares the store for its first gray version, draft or percentage, which raises its format. If the
-    /// write would change nothing, the store stays as it is, and the write's result is returned.
-    async fn prepare_layout(
-        &self,
-        write: &ConfigWrite,
-        commit: &Commit,
-    ) -> Result<Option<ConfigResult>, ProposalError> {
-        // An empty batch brings this replica up to date.
-        let barrier = ConfigBatch {
-            writer: host::random(),
-            sequence: 1,
-            is_retry: false,
-            commands: Vec::new(),
-        };
-        commit(MetaCommand::ConfigBatch(barrier)).await?;
-        let layout = write.command.layout();
-        if layout <= self.state().configs().layout() {
-            return Ok(None);
-        }
-        let memory_limit = self.config_memory.borrow().limit();
-        let predicted = self.state().configs().result_with_records(write, memory_limit);
-        if !matches!(predicted, Ok(1..)) {
-            return Ok(Some(predicted));
-        }
-        let cursor = HistoryCursor { history: host::random(), last_id: 0 };
-        commit(MetaCommand::upgrade_to(layout, cursor)).await.map(|_| None)
-    }
-
-    fn enqueue_config(
-        self: &Rc<Self>,
         mut write: ConfigWrite,
         commit: Commit,
     ) -> Pending<WriteResult> {
-        write.command.set_layout(self.state().configs().layout());
+        write.command.set_layout(EntryLayout::Extended);
         let is_large = write.command.encoded_bytes_max() > limits::COMMAND_PIECE_BYTES;
         let queue = Rc::clone(match &self.config_writer.queues {
             [_, _, edits] if write.seen.is_some() => edits,
@@ -194,16 +145,13 @@ impl AdminSettings {
         Box::pin(async { result.await.unwrap_or_else(|_| unknown()) })
     }
 
-    /// Upgrades the settings, if they are not upgraded yet.
+    /// Raises the settings to the current format, unless they have it.
     pub(crate) async fn upgrade(&self, commit: &Commit) -> Result<(), ProposalError> {
-        if self.state().is_upgraded() {
+        if self.state().uses_extended_records() {
             return Ok(());
-        } else if !self.config_writer.is_enabled && !self.state().is_near_shared_limits() {
-            // Operators turn it off to keep a downgrade possible.
-            return outcome_of(Err(ConfigRefusal::Disabled)).map(drop);
         }
         let cursor = HistoryCursor { history: host::random(), last_id: 0 };
-        commit(MetaCommand::Upgrade(cursor)).await.map(drop)
+        commit(MetaCommand::UseExtendedRecords(cursor)).await.map(drop)
     }
 
     async fn commit_config_queue(self: Rc<Self>, queue: Rc<WriteQueue>, commit: Commit) {
@@ -224,7 +172,7 @@ impl AdminSettings {
                 continue;
             }
             let before = self.state().configs().clone();
-            let result = self.commit_batch(batch, &mut requesters, &commit).await;
+            let result = self.commit_batch(batch, &requesters, &commit).await;
             // The batch has waited for a leader on behalf of the writes behind it.
             if result == Err(ProposalError::NotCommitted(NotCommitted::NoLeader)) {
                 requesters.extend(queue.waiting.borrow_mut().take_all());
@@ -288,43 +236,16 @@ impl AdminSettings {
         Err(ProposalError::NotCommitted(NotCommitted::Busy))
     }
 
-    /// Commits a batch in the form that all nodes can read. Writes that have no such form are refused,
-    /// and removed from `requesters`.
     async fn commit_batch(
         &self,
-        mut batch: ConfigBatch,
-        requesters: &mut Vec<Requester>,
+        batch: ConfigBatch,
+        requesters: &[Requester],
         commit: &Commit,
     ) -> WriteResult {
+        self.upgrade(commit).await?;
+        let writes = requesters.iter().map(|it| it.write.context.clone()).collect();
         let memory_limit = self.config_memory.borrow().limit();
-        let obstacle = match self.upgrade(commit).await {
-            Ok(()) => {
-                let writes = requesters.iter().map(|it| it.write.context.clone()).collect();
-                return self
-                    .commit_recorded(batch, BatchContext { writes, memory_limit }, commit)
-                    .await;
-            }
-            Err(ProposalError::Refused(MetaRefusal::Config(obstacle))) => obstacle,
-            Err(error) => return Err(error),
-        };
-        batch.commands.clear();
-        for requester in std::mem::take(requesters) {
-            let command = match requester.write.command.needs_upgrade() {
-                true => Err(obstacle.clone()),
-                false => self.state().configs().without_context(&requester.write, memory_limit),
-            };
-            match command {
-                Ok(command) => {
-                    batch.commands.push(command);
-                    requesters.push(requester);
-                }
-                Err(refusal) => self.config_writer.respond(requester, outcome_of(Err(refusal))),
-            }
-        }
-        if requesters.is_empty() {
-            return outcome_of(Ok(0));
-        }
-        commit(MetaCommand::ConfigBatch(batch)).await
+        self.commit_recorded(batch, BatchContext { writes, memory_limit }, commit).await
     }
 
     /// The leader gets a large batch in pieces, and so cannot see that it changes nothing. This node

@@ -231,10 +231,8 @@ impl admin::AdminNode for Control {
             (Ok(()), command) if self.meta().wants_upgrade(&command) => {
                 let settings = Rc::clone(&self.settings);
                 Box::pin(async move {
-                    match settings.upgrade(&commit).await {
-                        Ok(()) | Err(ProposalError::Refused(_)) => commit(command).await,
-                        Err(error) => Err(error),
-                    }
+                    settings.upgrade(&commit).await?;
+                    commit(command).await
                 })
             }
             (Ok(()), command) => commit(command),

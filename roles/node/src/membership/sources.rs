@@ -14,10 +14,10 @@ use rollcall_cluster::slots::TableChange;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{RunningCore, rt};
+use rollcall_meta_core::MetaCommand;
 use rollcall_meta_core::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, CommandResult};
 use rollcall_meta_core::consensus::{ConsensusEvent, LogIndex, NotCommitted, ProposalId};
 use rollcall_meta_core::membership::{Event, Source};
-use rollcall_meta_core::{MetaCommand, MetaRefusal};
 use rollcall_protocol::machine::Instant;
 use rollcall_raft::raft::{LatencyTotals, RaftHandle, RaftStatus};
 
@@ -221,20 +221,16 @@ impl ClusterMember {
         };
         // Bounded by the sources' limits of pending proposals.
         self.sources.pending.borrow_mut().insert(proposal, pending);
-        let support = self.check_config_support(&command);
         if let ClusterCommand::Admin(command) = &command
-            && support.is_ok()
             && self.state().settings().is_upgraded()
             && command.is_large()
         {
             return rt::spawn(Rc::clone(self).upload(source, proposal, command.clone()));
         }
-        let outcome = match support {
-            Ok(()) if self.sources.submit(source, proposal, command) => return,
-            Ok(()) => Err(NotCommitted::Busy),
-            Err(refusal) => Ok(Err(ClusterRefusal::Admin(MetaRefusal::Config(refusal)))),
-        };
-        self.on_consensus(source, true, ConsensusEvent::ProposalResult(proposal, outcome));
+        if !self.sources.submit(source, proposal, command) {
+            let busy = ConsensusEvent::ProposalResult(proposal, Err(NotCommitted::Busy));
+            self.on_consensus(source, true, busy);
+        }
     }
 
     async fn propose_to(

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use openraft::EntryPayload;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use rollcall_io::file::{read_if_exists, replace};
+use rollcall_meta_core::FileFormat;
 use rollcall_meta_core::cluster::EncodedState;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -244,7 +245,7 @@ impl RaftFile {
                 let index = entry.log_id.index;
                 log.insert(index, &*encode_record(index, &encode(entry)))?;
             }
-            raise_format(write, entries.iter().map(protocol_of).max().unwrap_or(1))?;
+            raise_format(write, entries.iter().map(format_of).max().unwrap_or_default())?;
             committed.map_or(Ok(()), |committed| Ok(put(write, COMMITTED, &committed)?))
         })
     }
@@ -469,7 +470,7 @@ fn put_snapshot_info(
     meta: &RaftSnapshotMeta,
     data: &EncodedState,
 ) -> Result<(), RaftStorageFault> {
-    raise_format(write, data.protocol())?;
+    raise_format(write, data.file_format())?;
     let info = StoredSnapshotInfo { meta: meta.clone(), bytes: data.len() as u64 };
     Ok(put(write, SNAPSHOT_META, &info)?)
 }
@@ -492,16 +493,16 @@ fn put(
     Ok(())
 }
 
-fn protocol_of(entry: &LogEntry) -> u8 {
+fn format_of(entry: &LogEntry) -> FileFormat {
     match &entry.payload {
-        EntryPayload::Normal(command) => command.protocol(),
-        EntryPayload::Blank | EntryPayload::Membership(_) => 1,
+        EntryPayload::Normal(command) => command.file_format(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => FileFormat::Settings,
     }
 }
 
-/// Keeps the releases below this link protocol from opening the file.
-fn raise_format(write: &WriteTransaction, protocol: u8) -> Result<(), redb::Error> {
-    let format = SPEC.format_for(protocol);
+/// Keeps the releases that lack this format from opening the file.
+fn raise_format(write: &WriteTransaction, format: FileFormat) -> Result<(), redb::Error> {
+    let format = SPEC.format_for(format);
     let stored =
         write.open_table(METADATA)?.get(FORMAT_KEY)?.and_then(|it| it.value().try_into().ok());
     if stored.map(u32::from_le_bytes) < Some(format) {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use openraft::{BasicNode, LogId, Membership, StoredMembership};
-use rollcall_meta_core::cluster::{ClusterState, EncodedState, next_generation};
+use rollcall_meta_core::cluster::{EncodedState, next_generation};
 
 use super::file::{RaftFile, RaftFileError};
 use super::network::RaftPeers;

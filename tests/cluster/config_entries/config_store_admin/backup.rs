@@ -124,7 +124,6 @@ fn the_gray_versions_of_0_7_0_open_whole_from_its_file_and_from_its_backup() {
 
     for operator in nodes.each_ref().map(Operator::of) {
         assert_eq!(operator.succeeds("backup", b""), backup);
-        // The first percentage raises the stored format.
         operator.succeeds("config gray start extended 1 --percent 10", b"");
         operator.succeeds("config gray stop extended --percentage", b"");
         assert_eq!(operator.succeeds("backup", b""), backup);

@@ -1,9 +1,10 @@
-//! A node refuses the links of releases before 0.13.0, and logs the remedy. They change nothing on it.
+//! A node refuses the links of releases before 0.13.0 and logs the remedy, but takes over their stores.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::thread;
+use std::path::Path;
 use std::time::SystemTime;
+use std::{fs, thread};
 
 use rollcall_cluster::link::{
     Advertised, DialTarget, Handshake, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles,
@@ -11,7 +12,7 @@ use rollcall_cluster::link::{
 };
 use rollcall_protocol::model::names::NodeId;
 use rollcall_tests::cluster::{SECRET, restart_all};
-use rollcall_tests::{Cluster, Rollcall, eventually, wait_for};
+use rollcall_tests::{Cluster, Options, Rollcall, eventually, wait_for};
 
 const REMEDY: &str = "upgrade to 0.13.0 first, or stop all nodes";
 /// The protocols of 0.1.0, 0.6.0 and 0.12.0. All releases have the same layout of the hello.
@@ -148,4 +149,21 @@ fn a_stray_old_node_prevents_neither_a_restart_nor_a_join() {
     let _guest = Rollcall::with(cluster.non_meta_options("guest"));
 
     wait_for_remedy(&nodes[0], "no protocol version in common");
+}
+
+#[test]
+fn a_config_store_of_an_older_format_is_raised_without_a_write() {
+    let cluster = Cluster::new();
+    let member = cluster.options(0).set("cluster.meta", cluster.peer_addresses[0]);
+    let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/gray/0.7.0/operators.redb");
+    for options in [Options::cores(1), member] {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        fs::copy(&recorded, directory.path().join("operators.redb")).expect("a recorded file");
+
+        let node = Rollcall::on(options, directory.path());
+
+        eventually("the store has the current format", || {
+            !node.logged("raised the format of the config store").is_empty()
+        });
+    }
 }

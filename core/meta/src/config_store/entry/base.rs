@@ -1,7 +1,6 @@
 //! The base of a gray version: the ordinary content from which it was made.
 //!
-//! It is stored after the search labels, which no search reads in a gray version. Release 0.6.0
-//! replicates, stores and restores it there unchanged, so a rollback to that release stays possible.
+//! It is stored after the search labels, which no search reads in a gray version.
 //! The proposer of a write sets it, and applying a command must never depend on it. A promotion
 //! without ordinary content therefore leaves it in the entry, where it is hidden and means nothing.
 

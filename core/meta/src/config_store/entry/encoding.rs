@@ -24,12 +24,11 @@ const LEGACY_FIELDS: &[&str] =
 /// How an entry is encoded. A store with one layout can also hold the earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EntryLayout {
-    /// For as long as release 0.5.0 must be able to read the store. It cannot hold a gray version.
+    /// The layout of a store whose format has not been raised yet. It cannot hold a gray version.
     #[default]
     Legacy,
-    /// Since link protocol 9.
     Record,
-    /// A record that is a draft, or has a percentage or an approval. Since link protocol 15.
+    /// A record that is a draft, or has a percentage or an approval.
     Extended,
 }
 

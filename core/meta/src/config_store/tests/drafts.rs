@@ -2,6 +2,7 @@
 
 use super::gray::{USE_RECORDS, change};
 use super::*;
+use crate::FileFormat;
 use crate::cluster::{EncodedState, TableRound};
 
 fn draft_of(author: &str, data_id: &str, content: &str) -> Arc<ConfigEntry> {
@@ -227,7 +228,6 @@ fn a_draft_needs_the_command_that_extends_the_store_which_holds_for_good() {
         for command in rounds.into_iter().chain([ClusterCommand::Admin(USE_RECORDS)]) {
             state.apply(command).unwrap();
         }
-        assert!(state.settings().excludes_releases_with(&first));
         assert!(state.apply(ClusterCommand::Admin(first.clone())).is_err());
 
         let writes = [put("a", "1"), approve("bob", None), propose("eve", "a", "3")];
@@ -239,7 +239,7 @@ fn a_draft_needs_the_command_that_extends_the_store_which_holds_for_good() {
         let (sent, mut received) = (EncodedState::of(&state), EncodedState::default());
         sent.pieces(7).for_each(|it| received.push(&it));
         assert_eq!(received.decode().as_ref(), Some(&state));
-        assert_eq!([sent.protocol(), state.protocol()], [EXTENDED_RECORD_PROTOCOL; 2]);
+        assert_eq!([sent.file_format(), state.file_format()], [FileFormat::ExtendedRecords; 2]);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of gray versions, and of the records that they need.
 
 use super::*;
+use crate::FileFormat;
 use crate::cluster::EncodedState;
 
 pub(super) const USE_RECORDS: MetaCommand =
@@ -181,7 +182,7 @@ fn gray_versions_are_limited_like_entries_and_in_number() {
 }
 
 #[test]
-fn only_a_gray_version_ends_the_support_of_the_legacy_layout() {
+fn a_stored_log_keeps_the_legacy_layout_until_it_uses_records() {
     let labelled = Arc::unwrap_or_clone(entry("b", "1")).with_tags("x:1").unwrap();
     let labelled = Arc::new(labelled.with_data_key("k").unwrap());
     let put_labelled =
@@ -189,14 +190,13 @@ fn only_a_gray_version_ends_the_support_of_the_legacy_layout() {
     let mut state = ClusterState::default();
     for command in [UPGRADE, MetaCommand::Config(put_labelled), MetaCommand::Config(put("a", "1"))]
     {
-        assert!(!state.settings().excludes_releases_with(&command));
         state.apply(ClusterCommand::Admin(command)).unwrap();
     }
     let is_packed = |state: &ClusterState| {
         bincode::serialize(state).unwrap().windows(7).any(|it| it == b":3:x:1k")
     };
     let first_gray = MetaCommand::Config(beta("10.0.0.1", "b"));
-    assert!(is_packed(&state) && state.settings().excludes_releases_with(&first_gray));
+    assert!(is_packed(&state));
     assert!(state.apply(ClusterCommand::Admin(first_gray.clone())).is_err());
 
     for command in [USE_RECORDS, first_gray] {
@@ -205,7 +205,10 @@ fn only_a_gray_version_ends_the_support_of_the_legacy_layout() {
 
     let (sent, mut received) = (EncodedState::of(&state), EncodedState::default());
     sent.pieces(7).for_each(|it| received.push(&it));
-    assert_eq!((sent.protocol(), received.decode().as_ref()), (RECORD_PROTOCOL, Some(&state)));
+    assert_eq!(
+        (sent.file_format(), received.decode().as_ref()),
+        (FileFormat::Records, Some(&state))
+    );
     let store = state.settings().configs();
     assert!(!is_packed(&state) && store.get(&key("b")).unwrap().has_same_value(&labelled));
     for entry in store.iter_with_gray() {

@@ -53,7 +53,6 @@ fn labels_and_a_data_key_survive_their_encoding_and_a_write_that_omits_them() {
 
     let stored = state.configs().get(&key("a")).unwrap();
     assert_eq!((stored.tags(), stored.data_key()), ("é:1,2:", ""));
-    assert!(state.needs_upgrade());
 }
 
 #[test]

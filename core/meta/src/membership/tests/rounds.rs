@@ -1,7 +1,8 @@
 //! What a cluster's changes cost in Raft commits, and when it starts to use rounds.
 
 use super::*;
-use crate::cluster::{EncodedState, ROUND_PROTOCOL, TableRound};
+use crate::FileFormat;
+use crate::cluster::{EncodedState, TableRound};
 use rollcall_cluster::slots::assigner::moving_slots;
 use rollcall_cluster::slots::{NodeState, SlotCount, TableChange, TakeoverReport};
 use rollcall_protocol::nacos::ref_time::TimeScale;
@@ -84,7 +85,10 @@ fn the_snapshot_of_a_large_cluster_has_the_format_of_rounds() {
     let cluster = founded(7);
 
     let snapshot = EncodedState::of(&cluster.state);
-    assert_eq!((snapshot.protocol(), snapshot.decode()), (ROUND_PROTOCOL, Some(cluster.state)));
+    assert_eq!(
+        (snapshot.file_format(), snapshot.decode()),
+        (FileFormat::Rounds, Some(cluster.state))
+    );
 }
 
 #[test]

@@ -71,7 +71,6 @@ fn each_kind_gets_its_whole_quota_by_count_and_by_bytes() {
         for (state, full) in [&mut many, &mut large].into_iter().zip(refusals) {
             assert_eq!(state.check_room(&next, 1 << 20), Err(MetaRefusal::Full(full)));
             assert_eq!(state.check_room(&id(quota, 0), 2), Ok(()));
-            assert!(state.needs_upgrade());
         }
     }
     assert_eq!(
@@ -106,7 +105,7 @@ fn clients_share_one_limit_until_the_upgrade_that_it_asks_for() {
         assert!(state.is_near_shared_limits());
         let state = upgraded(state);
         assert_eq!(state.check_client_room(&other, 1), Ok(()));
-        assert!(!state.is_near_shared_limits() && !state.needs_upgrade());
+        assert!(!state.is_near_shared_limits());
     }
 }
 

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::database::{METADATA, decode, encode};
 
-/// The ids of the surplus versions. Release 0.5.0 ignores it, so it may name deleted ones.
+/// The ids of the surplus versions. In a file that release 0.5.0 has used, it may name deleted ones.
 const SURPLUS: TableDefinition<u64, ()> = TableDefinition::new("config_surplus");
 /// redb rounds a record and its headers up to a power of two. One record also suits a slow link.
 const RECORD_BYTES: usize = (32 << 10) - 256;
