@@ -554,7 +554,7 @@ fn config(data_id: &str, content: Option<&str>) -> MetaCommand {
 }
 
 #[test]
-fn config_entries_of_a_single_node_leave_the_rest_of_the_file_as_earlier_releases_read_it() {
+fn config_entries_stay_out_of_the_log_of_commands() {
     let directory = directory();
     let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
     let value = put("kept", 1, "value");
@@ -572,7 +572,7 @@ fn config_entries_of_a_single_node_leave_the_rest_of_the_file_as_earlier_release
     let stored = read(store.database.as_ref().expect("open")).expect("sound");
     assert_eq!((stored.state, stored.commands), (None, vec![(0, encode(&value))]));
     drop(store);
-    assert_eq!((format_of(&directory), reopened(&directory)), (SPEC.format, state));
+    assert_eq!((format_of(&directory), reopened(&directory)), (SPEC.format_with_configs, state));
 }
 
 #[test]

@@ -131,15 +131,13 @@ fn two_nodes_of_a_cluster_know_each_other_afterwards() {
 }
 
 #[test]
-fn a_link_to_an_older_release_runs_at_its_protocol() {
-    for highest in [10, 11] {
-        let mut older = hello(2);
-        older.identity.protocols = ProtocolRange { lowest: 9, highest };
+fn a_link_to_the_previous_release_runs_at_its_protocol() {
+    let mut older = hello(2);
+    older.identity.protocols = ProtocolRange { lowest: 10, highest: 16 };
 
-        for pair in [Pair::new(hello(1), older.clone()), Pair::new(older, hello(1))] {
-            for side in pair.outcomes() {
-                assert_eq!(side.expect("no refusal").expect("a peer").protocol, highest);
-            }
+    for pair in [Pair::new(hello(1), older.clone()), Pair::new(older, hello(1))] {
+        for side in pair.outcomes() {
+            assert_eq!(side.expect("no refusal").expect("a peer").protocol, 16);
         }
     }
 }
