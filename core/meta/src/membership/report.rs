@@ -12,7 +12,6 @@ use super::event::Action;
 use super::failover_room::{FailoverRoom, NodeMemory};
 use super::health::{Health, Problem};
 use super::steady_clock::{SteadyTime, Streak};
-use crate::centers::split_unreachable_reason;
 use crate::cluster::{ClusterState, NodeRecord};
 use crate::cluster_settings::ConfiguredSettings;
 use crate::consensus::LogIndex;
@@ -48,7 +47,7 @@ pub struct HealthReport {
     /// Its signs of overload. They are sent after the condition.
     #[serde(skip)]
     pub load: LoadSigns,
-    /// Its memory figures. Link protocol 11 sends them after the signs of overload.
+    /// Its memory figures. They are sent after the signs of overload.
     #[serde(skip)]
     pub memory: NodeMemory,
 }
@@ -86,7 +85,7 @@ pub struct HealthSummary {
     /// The members with signs of overload. They are sent after the summary.
     #[serde(skip)]
     pub loads: Vec<(NodeId, LoadSigns)>,
-    /// The members' memory figures. Link protocol 11 sends them after the signs of overload.
+    /// The members' memory figures. They are sent after the signs of overload.
     #[serde(skip)]
     pub failover_room: FailoverRoom,
     /// The sender's highest link protocol, which the recipient knows from the handshake.
@@ -110,14 +109,6 @@ pub struct UnhealthyNode {
 }
 
 impl UnhealthyNode {
-    /// The entry without the reasons that concern only a remote data center, if another one remains.
-    pub fn without_center_reasons(&self) -> Option<Self> {
-        let own =
-            self.reasons.iter().map(|it| split_unreachable_reason(it).map_or(&**it, |it| it.0));
-        let reasons = Vec::from_iter(own.filter(|it| !it.is_empty()).map(str::to_owned));
-        (!reasons.is_empty()).then(|| Self { reasons, ..self.clone() })
-    }
-
     /// The entry of a former member that is down.
     pub fn down(node: &NodeRecord) -> Self {
         Self {

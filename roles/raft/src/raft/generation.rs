@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use openraft::{BasicNode, LogId, Membership, StoredMembership};
-use rollcall_meta_core::cluster::{ClusterState, EncodedState, next_generation};
+use rollcall_meta_core::cluster::{EncodedState, next_generation};
 
 use super::file::{RaftFile, RaftFileError};
 use super::network::RaftPeers;
@@ -34,11 +34,6 @@ impl<P: RaftPeers> RaftNode<P> {
         self.disk.close().await;
         recovered.map_err(|error| error.to_string())
     }
-}
-
-/// The state after all entries of a file, whether or not they are committed. `None` if it is damaged.
-pub fn last_state(file: &RaftFile) -> Option<ClusterState> {
-    replay(file).ok().map(|applied| applied.state)
 }
 
 fn replay(file: &RaftFile) -> Result<AppliedState, RaftFileError> {
