@@ -1,12 +1,13 @@
 //! The HTTP client that all commands share: one blocking request per connection, without a runtime.
 
+mod connection;
 mod error;
 mod failover;
 pub mod port_hint;
 mod query;
 mod response;
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -14,7 +15,10 @@ use std::time::Duration;
 
 use rollcall_io::tls::TlsClientFiles;
 use serde::de::DeserializeOwned;
+use ureq::Body;
+use ureq::http::{self, HeaderValue, Response};
 
+use self::connection::{Connection, Stream};
 use crate::auth::local_token;
 use crate::config::{Config, MaskedString};
 
@@ -22,6 +26,9 @@ pub use error::Error;
 pub use failover::FailoverNodes;
 pub use query::escaped;
 pub use response::AdminResponse;
+
+#[cfg(test)]
+mod tests;
 
 /// The timeout for connecting, sending and queries. The node may query its peers, which have three
 /// seconds.
@@ -238,9 +245,18 @@ impl AdminClient {
             .set_read_timeout(Some(self.timeout.unwrap_or(timeout)))
             .and_then(|()| stream.set_write_timeout(Some(QUERY_TIMEOUT)));
         timeouts.map_err(|error| self.unreached(error))?;
-        let request = request.encode(address);
+        let stream = self.secured(stream, host)?;
+        let response = request.send(stream, address);
+        AdminResponse::read(
+            &self.address,
+            response.map_err(|it| Error::of_http(&self.address, it))?,
+        )
+    }
+
+    /// Wraps a stream in TLS, if the address asks for that.
+    fn secured(&self, stream: TcpStream, host: &str) -> Result<Box<dyn Stream>, Error> {
         if !self.address.starts_with(HTTPS) {
-            return self.exchange(stream, &request);
+            return Ok(Box::new(stream));
         }
         let Some(trust) = &self.trust else {
             return Err(Error::Refused(format!(
@@ -250,7 +266,7 @@ impl AdminClient {
         };
         let unusable =
             |error| Error::Refused(format!("cannot use TLS for {}: {error}", self.address));
-        self.exchange(trust.wrap(host, stream).map_err(unusable)?, &request)
+        Ok(Box::new(trust.wrap(host, stream).map_err(unusable)?))
     }
 
     /// Connects to the first address of `host` that accepts.
@@ -274,16 +290,6 @@ impl AdminClient {
         Err(failure.map_or_else(|| unresolved("it has no address"), |it| self.unreached(it)))
     }
 
-    fn exchange(
-        &self,
-        mut stream: impl Read + Write,
-        request: &str,
-    ) -> Result<AdminResponse, Error> {
-        let sent = stream.write_all(request.as_bytes());
-        sent.map_err(|error| self.unreached(response::name_timeout(error)))?;
-        AdminResponse::read(&self.address, stream)
-    }
-
     fn unreached(&self, error: io::Error) -> Error {
         Error::Unreached(self.address.clone(), error)
     }
@@ -298,18 +304,19 @@ struct Request<'a> {
 }
 
 impl Request<'_> {
-    fn encode(&self, address: SocketAddr) -> String {
-        let Self { method, path, body, content_type, token } = *self;
-        let authorization = token
-            .map(|token| format!("Authorization: Bearer {}\r\n", token.reveal()))
-            .unwrap_or_default();
-        let kind = match body {
-            "" => String::new(),
-            _ => format!("Content-Type: {content_type}\r\n"),
-        };
-        let length = body.len();
-        format!(
-            "{method} {path} HTTP/1.0\r\nHost: {address}\r\n{kind}Content-Length: {length}\r\n{authorization}\r\n{body}"
-        )
+    fn send(
+        &self,
+        stream: Box<dyn Stream>,
+        address: SocketAddr,
+    ) -> Result<Response<Body>, ureq::Error> {
+        // The scheme is always `http`, because the stream does the encryption.
+        let uri = format!("http://{address}{}", self.path);
+        let mut head = http::Request::builder().method(self.method).uri(uri);
+        if !self.body.is_empty() {
+            head = head.header("content-type", self.content_type);
+        }
+        let bearer = self.token.map(|it| HeaderValue::try_from(format!("Bearer {}", it.reveal())));
+        let agent = Connection::agent(stream, bearer.transpose().map_err(http::Error::from)?);
+        agent.run(head.header("connection", "close").body(self.body)?)
     }
 }

@@ -1,15 +1,12 @@
-//! Parses HTTP/1.x responses for the admin client, the health probe and the client's server discovery.
+//! Parses HTTP/1.x responses for the health probe and the client's server discovery.
 //!
-//! All of them send HTTP/1.0 requests, so a body ends at its `Content-Length` or when the connection
-//! closes, and no transfer coding is decoded. Parsing is lenient, because the peer may be any server
-//! or proxy. The callers limit the size of the input.
+//! Both send HTTP/1.0 requests, so a body ends when the connection closes. Parsing is lenient, because
+//! the peer may be any server or proxy. The callers limit the size of the input.
 
-use httparse::{EMPTY_HEADER, ParserConfig};
+use httparse::ParserConfig;
 
 /// The length of a status line up to the end of its code, as in `HTTP/1.1 200`.
 pub const STATUS_PREFIX_BYTES: usize = 12;
-/// A response with more headers is accepted, but its `Content-Length` is ignored.
-const RESPONSE_HEADERS_MAX: usize = 4096;
 const HEAD_END: &[u8] = b"\r\n\r\n";
 
 /// A response whose head is complete.
@@ -19,9 +16,7 @@ pub struct ParsedResponse<'a> {
     pub status_line: &'a [u8],
     /// The status code, or `None` if the first line has none.
     pub status: Option<u16>,
-    /// The value of the first `Content-Length` header, if that is a number.
-    pub content_length: Option<usize>,
-    /// All bytes after the head. They may be fewer or more than `content_length`.
+    /// All bytes after the head.
     pub body: &'a [u8],
 }
 
@@ -30,44 +25,24 @@ pub fn parse_response(bytes: &[u8]) -> Option<ParsedResponse<'_>> {
     let mut windows = bytes.windows(HEAD_END.len());
     let (head, body) = bytes.split_at(windows.position(|it| it == HEAD_END)? + HEAD_END.len());
     let first_line = head.split(|&byte| byte == b'\n').next()?;
-    let (status, content_length) = parse_head(head, RESPONSE_HEADERS_MAX);
-    Some(ParsedResponse {
-        status_line: first_line.strip_suffix(b"\r").unwrap_or(first_line),
-        status,
-        content_length,
-        body,
-    })
+    let status_line = first_line.strip_suffix(b"\r").unwrap_or(first_line);
+    Some(ParsedResponse { status_line, status: status(head), body })
 }
 
 /// The status code in the first [`STATUS_PREFIX_BYTES`] of a response. The rest need not have arrived.
 pub fn parse_status(bytes: &[u8]) -> Option<u16> {
-    parse_head(bytes.get(..STATUS_PREFIX_BYTES)?, 0).0
+    status(bytes.get(..STATUS_PREFIX_BYTES)?)
 }
 
-/// Returns the status code and the content length, as far as `head` contains them.
-fn parse_head(head: &[u8], headers_max: usize) -> (Option<u16>, Option<usize>) {
+fn status(head: &[u8]) -> Option<u16> {
     // httparse rejects every version but 1.0 and 1.1. No caller depends on the version.
     let version = head.iter().take_while(|it| !it.is_ascii_whitespace());
     let head = [b"HTTP/1.1", &head[version.count()..]].concat();
-    let lines = head.iter().filter(|&&byte| byte == b'\n').count();
-    let mut headers = vec![EMPTY_HEADER; lines.min(headers_max)];
-    let mut response = httparse::Response::new(&mut headers);
+    let mut response = httparse::Response::new(&mut []);
     let parsed = ParserConfig::default()
         .allow_multiple_spaces_in_response_status_delimiters(true)
-        .allow_spaces_after_header_name_in_responses(true)
-        .ignore_invalid_headers_in_responses(true)
         .parse_response(&mut response, &head);
-    match parsed {
-        Ok(httparse::Status::Complete(_)) => (response.code, content_length(response.headers)),
-        Err(httparse::Error::Status) => (None, None),
-        _ => (response.code, None),
-    }
-}
-
-fn content_length(headers: &[httparse::Header<'_>]) -> Option<usize> {
-    let mut headers = headers.iter();
-    let header = headers.find(|it| it.name.eq_ignore_ascii_case("content-length"))?;
-    str::from_utf8(header.value).ok()?.trim().parse().ok()
+    response.code.filter(|_| parsed != Err(httparse::Error::Status))
 }
 
 #[cfg(test)]
@@ -85,7 +60,6 @@ mod tests {
         let expected = ParsedResponse {
             status_line: b"HTTP/1.1 404 Not Found",
             status: Some(404),
-            content_length: Some(2),
             body: b"ab\r\n\r\n",
         };
         assert_eq!(response, expected);
@@ -105,7 +79,6 @@ mod tests {
             let response = parse(&text);
 
             assert_eq!(response.status, Some(200), "{line}");
-            assert_eq!(response.content_length, None);
             assert_eq!(response.body, b"body");
         }
     }
@@ -115,22 +88,7 @@ mod tests {
         for header in ["no colon", "a b: c", "a : b", "a: b\r\n folded", "a: é\x01"] {
             let text = format!("HTTP/1.1 200 OK\r\n{header}\r\nContent-Length: 7\r\n\r\n");
 
-            assert_eq!(parse(&text).content_length, Some(7), "{header:?}");
-        }
-        let invalid = parse("HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n");
-        assert_eq!((invalid.status, invalid.content_length), (Some(200), None));
-    }
-
-    #[test]
-    fn any_number_of_headers_is_accepted() {
-        for (count, length) in [(1_000, Some(1)), (RESPONSE_HEADERS_MAX, None)] {
-            let headers = "a: b\r\n".repeat(count);
-            let text = format!("HTTP/1.1 200 OK\r\n{headers}Content-Length: 1\r\n\r\nx");
-            let response = parse(&text);
-
-            assert_eq!(response.status, Some(200));
-            assert_eq!(response.content_length, length);
-            assert_eq!(response.body, b"x");
+            assert_eq!(parse(&text).status, Some(200), "{header:?}");
         }
     }
 

@@ -30,6 +30,25 @@ pub enum Error {
 }
 
 impl Error {
+    /// The failure of a request to `at`, on a [`Connection`](super::connection::Connection).
+    pub(super) fn of_http(at: &str, error: ureq::Error) -> Self {
+        use ureq::Error::{BodyExceedsLimit, BodyStalled, Http, Io, Other};
+        let at = at.to_owned();
+        match error {
+            Other(error) => {
+                Self::Unreached(at, error.downcast().map_or_else(io::Error::other, |it| *it))
+            }
+            Io(_) | BodyStalled => Self::Unavailable(format!(
+                "{at}: incomplete response; retry, or check the node's log"
+            )),
+            Http(error) => Self::Refused(format!("cannot send the request to {at}: {error}")),
+            BodyExceedsLimit(limit) => {
+                Self::NotANode(at, format!("the response is larger than {limit} bytes"))
+            }
+            _ => Self::NotANode(at, quoted(&format!("the response is not HTTP: {error}"))),
+        }
+    }
+
     /// Whether this is how a node fails while it restarts. Long-running commands retry such a request.
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::Unreached(..) | Self::Unavailable(_))

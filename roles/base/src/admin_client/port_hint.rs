@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use hyper::header::HeaderValue;
+use hyper::header::{HeaderMap, HeaderValue};
 use rollcall_io::host::random;
 use rollcall_io::http::HttpResponse;
 
@@ -28,12 +28,9 @@ impl PortHint {
         }
     }
 
-    /// Finds the header in the head of a response.
-    pub(crate) fn find(head: &[u8]) -> Option<Self> {
-        let head = String::from_utf8_lossy(head);
-        let mut headers = head.lines().filter_map(|line| line.split_once(':'));
-        let (_, value) = headers.find(|(name, _)| name.eq_ignore_ascii_case(HEADER))?;
-        let (port, process) = value.trim().split_once(SEPARATOR)?;
+    /// Finds the header among those of a response.
+    pub(crate) fn find(headers: &HeaderMap) -> Option<Self> {
+        let (port, process) = headers.get(HEADER)?.to_str().ok()?.split_once(SEPARATOR)?;
         Some(Self { port: port.parse().ok()?, process: process.parse().ok()? })
     }
 }

@@ -2,12 +2,12 @@
 //!
 //! A body reaches a command only through [`AdminResponse::accept`], so no command can take an error for its result.
 
-use std::io::{self, ErrorKind, Read};
-
+use hyper::header::{HeaderMap, WARNING};
 use rollcall_core::limits;
-use rollcall_protocol::http;
 use serde::Deserialize;
 use serde_json::Value;
+use ureq::Body;
+use ureq::http::Response;
 
 use super::AdminClient;
 use super::error::{Error, quoted};
@@ -15,7 +15,8 @@ use crate::admin_client::port_hint::PortHint;
 
 /// The longest response that is read: room for a backup of the largest settings and
 /// config entries, in which a byte may take six.
-const RESPONSE_BYTES_MAX: usize = 6 * (limits::SETTINGS_BYTES_MAX + limits::CONFIG_STORE_BYTES_MAX);
+const RESPONSE_BYTES_MAX: u64 =
+    6 * (limits::SETTINGS_BYTES_MAX + limits::CONFIG_STORE_BYTES_MAX) as u64;
 /// How many warnings of one response are kept.
 const WARNINGS_MAX: usize = 4;
 /// Where a command takes its credentials from.
@@ -43,53 +44,19 @@ struct FailureFields {
 }
 
 impl AdminResponse {
-    /// Reads until the peer at `at` closes the connection.
-    pub(super) fn read(at: &str, stream: impl Read) -> Result<Self, Error> {
-        let mut bytes = Vec::new();
-        let mut stream = stream.take(RESPONSE_BYTES_MAX as u64 + 1);
-        let failure = stream.read_to_end(&mut bytes).err();
-        if bytes.is_empty() {
-            let why = "connection closed without a response";
-            let closed = || io::Error::new(ErrorKind::UnexpectedEof, why);
-            let error = failure.map_or_else(closed, name_timeout);
-            return Err(Error::Unreached(at.to_owned(), error));
-        }
-        if bytes.len() > RESPONSE_BYTES_MAX {
-            let why = format!("the response is larger than {RESPONSE_BYTES_MAX} bytes");
-            return Err(Error::NotANode(at.to_owned(), why));
-        }
-        Self::parse(at, bytes, failure.is_none())
-    }
-
-    fn parse(at: &str, mut bytes: Vec<u8>, is_closed_cleanly: bool) -> Result<Self, Error> {
-        let not_a_node = |why: &str| Error::NotANode(at.to_owned(), why.to_owned());
-        let incomplete = || {
-            let why = format!("{at}: incomplete response; retry, or check the node's log");
-            Error::Unavailable(why)
-        };
-        if !bytes.starts_with(b"HTTP/") {
-            return Err(not_a_node("the response is not HTTP"));
-        }
-        let response = http::parse_response(&bytes).ok_or_else(incomplete)?;
-        let status = response.status;
-        let status = status.ok_or_else(|| not_a_node("the response has no HTTP status"))?;
-        let body = match response.content_length {
-            _ if status == 304 => Some(&[][..]),
-            // A node that refuses a request without reading its body may reset the connection after a complete response.
-            Some(length) => response.body.get(..length),
-            None => is_closed_cleanly.then_some(response.body),
-        };
-        // A backup can take hundreds of megabytes, so the body is not copied.
-        let (start, length) = (bytes.len() - response.body.len(), body.map(<[u8]>::len));
-        let hint = PortHint::find(&bytes[..start]);
-        let warnings = warnings(&bytes[..start]);
-        bytes.drain(..start);
-        bytes.truncate(length.ok_or_else(incomplete)?);
-        let body = match String::from_utf8(bytes) {
+    /// Reads the body of a response from the peer at `at`.
+    pub(super) fn read(at: &str, response: Response<Body>) -> Result<Self, Error> {
+        let (head, body) = response.into_parts();
+        let bytes = body.into_with_config().limit(RESPONSE_BYTES_MAX).read_to_vec();
+        let status = head.status.as_u16();
+        let body = match String::from_utf8(bytes.map_err(|error| Error::of_http(at, error))?) {
             Ok(body) => body,
-            Err(_) if status == 200 => return Err(not_a_node("the response is not UTF-8")),
+            Err(_) if status == 200 => {
+                return Err(Error::NotANode(at.to_owned(), "the response is not UTF-8".to_owned()));
+            }
             Err(_) => String::new(),
         };
+        let (warnings, hint) = (warnings(&head.headers), PortHint::find(&head.headers));
         Ok(Self { status, body, warnings, hint, unreached_port: None })
     }
 
@@ -129,12 +96,10 @@ impl AdminResponse {
 }
 
 /// The texts of the `Warning` headers that a node adds to the head of a response.
-fn warnings(head: &[u8]) -> Vec<String> {
-    let head = String::from_utf8_lossy(head);
-    let headers = head.lines().filter_map(|line| line.split_once(':'));
-    let values = headers.filter(|(name, _)| name.eq_ignore_ascii_case("warning"));
-    let texts =
-        values.filter_map(|(_, value)| value.trim().strip_prefix("299 - \"")?.strip_suffix('"'));
+fn warnings(headers: &HeaderMap) -> Vec<String> {
+    let values =
+        headers.get_all(WARNING).iter().filter_map(|it| str::from_utf8(it.as_bytes()).ok());
+    let texts = values.filter_map(|value| value.strip_prefix("299 - \"")?.strip_suffix('"'));
     texts.take(WARNINGS_MAX).map(quoted).collect()
 }
 
@@ -177,12 +142,4 @@ fn refusal(client: &AdminClient, path: &str, status: u16, message: Option<String
         (500.., ..) => format!("{at} failed the request ({detail}); check the node's log"),
         _ => format!("{at} refused the request ({detail}); check the node's log"),
     })
-}
-
-/// A socket reports its timeout as "resource temporarily unavailable", which would mislead.
-pub(super) fn name_timeout(error: io::Error) -> io::Error {
-    match error.kind() {
-        ErrorKind::WouldBlock => io::Error::new(ErrorKind::TimedOut, "request timed out"),
-        _ => error,
-    }
 }
