@@ -304,7 +304,9 @@ mod tests {
             .output()
             .expect("a child process");
 
-        assert!(child.status.success(), "{child:?}");
+        // A filter that selects no test succeeds too.
+        let has_run = String::from_utf8_lossy(&child.stdout).contains("ok. 1 passed;");
+        assert!(child.status.success() && has_run, "{child:?}");
     }
 
     #[test]

@@ -99,6 +99,9 @@ fn matches(pattern: &str, text: &str) -> bool {
 }
 
 #[cfg(test)]
+mod properties;
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -1,6 +1,7 @@
-//! Tests of whole scripts. The property tests are in `tests/wire/properties.rs`.
+//! Tests of whole scripts.
 
 mod programs;
+mod properties;
 
 use super::*;
 

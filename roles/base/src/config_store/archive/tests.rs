@@ -2,6 +2,7 @@
 
 mod bounds;
 mod names;
+mod properties;
 
 use std::io::{Cursor, Write};
 

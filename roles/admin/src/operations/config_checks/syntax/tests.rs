@@ -4,6 +4,7 @@
 //! `ROLLCALL_SNAKEYAML_JAR=/path/to/snakeyaml-2.2.jar cargo test --workspace --tests snakeyaml`
 
 mod edits;
+mod properties;
 
 use std::io::Write;
 use std::process::{Command, Stdio};

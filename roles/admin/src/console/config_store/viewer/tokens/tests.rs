@@ -1,6 +1,9 @@
 //! Tests of the tokenizers.
 
-use rollcall_protocol::model::names::mix;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::test_runner::RngSeed;
 
 use super::*;
 
@@ -67,18 +70,43 @@ fn xml_has_tags_attributes_and_comments() {
     );
 }
 
-#[test]
-fn the_tokens_of_any_text_concatenate_to_it() {
-    let signs = " \t\r\n\u{c}\0\u{feff}\u{2028}\\\"'#!:=-?,[]{}<>/|&*~a1服😀";
-    let words = ["---", "<!--", "-->", "<![CDATA[", "]]>", ": ", "- ", "\r\n", "\n  "];
-    let parts: Vec<_> = signs.split_inclusive(|_| true).chain(words).collect();
-    for seed in 0..10_000_u64 {
-        let part = |index: u64| parts[mix(seed * 32 + index) as usize % parts.len()];
-        let text: String = (0..seed % 24).map(part).collect();
+const ANY_TEXT: &str = "([ \t\r\n\x0c\0\u{feff}\u{2028}\\\\\"'#!:=?,\\[\\]{}<>/|&*~a1服😀-]\
+    |---|<!--|-->|<!\\[CDATA\\[|\\]\\]>|: |- |\r\n|\n  ){0,24}";
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 500,
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn the_tokens_of_any_text_cover_it_exactly(text in ANY_TEXT) {
         for kind in ["yaml", "properties", "json", "xml", "text"] {
             let tokens = tokenize(kind, &text);
 
-            assert_eq!(tokens.iter().map(|it| it.text).collect::<String>(), text, "{kind}");
+            prop_assert!(tokens.iter().all(|it| !it.text.is_empty()), "{kind}");
+            prop_assert_eq!(&tokens.iter().map(|it| it.text).collect::<String>(), &text, "{}", kind);
+        }
+    }
+
+    #[test]
+    fn keys_and_values_are_found_whatever_a_string_contains(
+        pairs in vec(("[a服][a1.服-]{0,4}", "[a :#=,'\"\\\\{\\[<>/\n服-]{0,8}"), 1..5),
+        end in select(&["\n", "\r\n"]),
+    ) {
+        let mut texts = [const { String::new() }; 4];
+        for (key, value) in pairs {
+            let quoted = serde_json::to_string(&value).expect("a string");
+            texts[0] += &format!("‹k {key}›: ‹s {quoted}› ‹c # {quoted}›{end}");
+            texts[1] += &format!("‹c # {quoted}›{end}‹k {key}›=‹s {quoted}›{end}");
+            texts[2] += &format!("{{‹k {quoted}›: [‹s {quoted}›, ‹l 1›]}}{end}");
+            texts[3] += &format!("‹k <a› ‹l {key}›=‹s '{}'›‹k />›{end}", value.replace('\'', ""));
+        }
+
+        for (kind, text) in ["yaml", "properties", "json", "xml"].into_iter().zip(texts) {
+            assert_marks(kind, &[&text]);
         }
     }
 }
