@@ -1,5 +1,8 @@
 //! Reads the JSON of a request, which is mostly short strings, with less work for each than `serde_json`.
 //!
+//! Against `serde_json::from_slice`, it saves 11 % of the instructions of a whole query, 8 to 13 % of a
+//! registration, and 6 % of a config read. `bench/json-reader` measures this. Below 5 %, delete the reader.
+//!
 //! The reader builds no errors. Whatever it declines goes to `serde_json`, which accepts it or names the fault.
 //! It serves structs, maps, lists, options and scalars.
 
