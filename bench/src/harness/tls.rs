@@ -45,19 +45,18 @@ pub(crate) fn verified_config(
     let Some((certificate, key)) = identity else {
         return Ok(builder.with_no_client_auth());
     };
-    let text =
-        pem::normalize_key(&std::fs::read(key).map_err(in_file(key))?).map_err(in_file(key))?;
-    let secret = PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(in_file(key))?;
+    let text = pem::text(&std::fs::read(key).map_err(in_file(key))?).map_err(in_file(key))?;
+    let secret = PrivateKeyDer::from_pem_slice(text.as_bytes())
+        .map_err(|error| in_file(key)(format!("{} ({error})", pem::NO_KEY)))?;
     builder.with_client_auth_cert(certificates(certificate)?, secret).map_err(in_file(key))
 }
 
 fn certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let text =
-        pem::normalize(&std::fs::read(file).map_err(in_file(file))?).map_err(in_file(file))?;
+    let text = pem::text(&std::fs::read(file).map_err(in_file(file))?).map_err(in_file(file))?;
     let all: Vec<_> = CertificateDer::pem_slice_iter(text.as_bytes())
         .collect::<Result<_, _>>()
         .map_err(in_file(file))?;
-    if all.is_empty() { Err(in_file(file)("contains no certificate")) } else { Ok(all) }
+    if all.is_empty() { Err(in_file(file)(pem::NO_CERTIFICATE)) } else { Ok(all) }
 }
 
 fn in_file<E: std::fmt::Display>(file: &Path) -> impl Fn(E) -> io::Error {

@@ -8,6 +8,7 @@
 use std::fmt::Write;
 use std::net::IpAddr;
 
+use data_encoding::HEXLOWER;
 use hickory_proto::rr::Name;
 use sha2::{Digest, Sha256};
 
@@ -64,10 +65,7 @@ pub fn encode_name(name: &Name) -> Vec<u8> {
 /// The hash that names a service without a valid DNS name.
 pub fn hash(service: &DataInfoId) -> String {
     let digest = Sha256::digest(service.to_string());
-    digest[..HASH_DIGITS / 2].iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    HEXLOWER.encode(&digest[..HASH_DIGITS / 2])
 }
 
 /// Whether `domain` leaves room for a label of the maximum length.

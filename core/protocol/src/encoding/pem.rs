@@ -1,41 +1,33 @@
-//! Prepares a PEM file for a strict parser, which would skip a section that an editor has disturbed.
+//! Decodes a PEM file for a parser.
 
-use super::saved_text::{self, BYTE_ORDER_MARK};
+use encoding_rs::UTF_8;
 
-const BEGIN: &str = "-----BEGIN ";
+use super::saved_text::BYTE_ORDER_MARK;
 
-/// The text of a PEM file with plain line breaks, and without byte order marks. The error is the
-/// reason why the file is not PEM, with the remedy.
-pub fn normalize(bytes: &[u8]) -> Result<String, &'static str> {
-    // Comments between the sections may be in any encoding.
-    let text = saved_text::decode(bytes.to_vec())
-        .unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
-    // Concatenated files have a mark in the middle, and may lack the line break between them.
-    let text = text.replace(BYTE_ORDER_MARK, "").replace("\r\n", "\n").replace('\r', "\n");
-    let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
-    if text.trim().is_empty() {
-        return Err("is empty");
-    }
-    if !text.contains(BEGIN) {
-        return Err("is not in PEM format; convert a DER or PKCS#12 file with openssl");
-    }
-    // A file that was copied out of YAML is indented as a whole. A single indented section is disabled.
-    let is_indented = !text.lines().any(|line| line.starts_with(BEGIN));
-    let trim = if is_indented { str::trim } else { str::trim_end };
-    Ok(text.lines().flat_map(|line| [trim(line), "\n"]).collect())
-}
+/// Why a parser finds no certificate in a file.
+pub const NO_CERTIFICATE: &str = "holds no certificate, or is not in PEM format";
+/// Why a parser finds no key in a file.
+pub const NO_KEY: &str = "contains no private key, or the key is encrypted or not in PEM format";
 
-/// Like [`normalize`], for a file that must hold a private key without a passphrase.
-pub fn normalize_key(bytes: &[u8]) -> Result<String, &'static str> {
-    let text = normalize(bytes)?;
-    let mut labels = text.lines().filter(|line| line.starts_with(BEGIN));
-    let has_plain_key = labels.any(|it| it.contains("PRIVATE KEY") && !it.contains("ENCRYPTED"));
-    match (has_plain_key, text.contains("BEGIN ENCRYPTED PRIVATE KEY")) {
-        (true, _) if !text.contains("Proc-Type: 4,ENCRYPTED") => Ok(text),
-        (false, false) => Err("contains no private key"),
-        _ => Err(
-            "the private key is encrypted; remove its passphrase with `openssl pkey -in FILE -out NEW_FILE`",
-        ),
+/// The text of a PEM file, with `\n` after each line.
+///
+/// A parser skips a section whose first line has other text. That is an error here, because the
+/// section may be a revocation list.
+pub fn text(bytes: &[u8]) -> Result<String, String> {
+    const BEGIN: &str = "-----BEGIN ";
+    // Comments may be in any encoding, and each of several joined files may have a mark.
+    let text = UTF_8.decode(bytes).0.replace(BYTE_ORDER_MARK, "").replace("\r\n", "\n");
+    let lines = text.split_terminator(['\n', '\r']);
+    let is_misplaced = |line: &str| {
+        let is_alone = line.starts_with(BEGIN) && line.matches("-----").count() == 2;
+        line.contains(BEGIN) && !line.starts_with('#') && !is_alone
+    };
+    match lines.clone().position(is_misplaced) {
+        Some(at) => Err(format!(
+            "line {}: the BEGIN marker must be on a line of its own, without indentation",
+            at + 1
+        )),
+        None => Ok(lines.flat_map(|line| [line.trim_end(), "\n"]).collect()),
     }
 }
 
@@ -55,23 +47,27 @@ mod tests {
             both.replace('\n', "\r\n").into_bytes(),
             both.replace('\n', "\r").into_bytes(),
             both.replace('\n', " \n").into_bytes(),
-            both.replace("-----B", "  -----B").into_bytes(),
-            ONE.trim().repeat(2).into_bytes(),
+            both.trim_end().into(),
         ] {
-            assert_eq!(normalize(&bytes).as_ref(), Ok(&both));
+            assert_eq!(text(&bytes).as_ref(), Ok(&both));
         }
     }
 
     #[test]
-    fn an_unusable_key_is_refused_with_the_cause() {
-        for (text, cause) in [
-            ("", "is empty"),
-            ("0\u{82}", "not in PEM format"),
-            (ONE, "contains no private key"),
-            ("-----BEGIN ENCRYPTED PRIVATE KEY-----", "is encrypted"),
-            ("-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED", "is encrypted"),
+    fn a_comment_may_have_any_bytes() {
+        let bytes = [b"name: caf\xe9\n# -----BEGIN X509 CRL-----\n", ONE.as_bytes()].concat();
+
+        assert!(text(&bytes).is_ok_and(|it| it.ends_with(ONE)));
+    }
+
+    #[test]
+    fn a_section_that_a_parser_would_skip_is_an_error_with_its_line() {
+        for (file, line) in [
+            (ONE.trim().repeat(2), "line 3: "),
+            (format!("{ONE}  {ONE}"), "line 4: "),
+            (ONE.replace('\n', " "), "line 1: "),
         ] {
-            assert!(normalize_key(text.as_bytes()).expect_err(text).contains(cause));
+            assert!(text(file.as_bytes()).expect_err(&file).starts_with(line), "{file}");
         }
     }
 }

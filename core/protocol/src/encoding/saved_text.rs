@@ -2,20 +2,20 @@
 //!
 //! Notepad adds a byte order mark, and `>` in Windows PowerShell writes UTF-16.
 
+use encoding_rs::{Encoding, UTF_8};
+
 /// The byte order mark, as a character.
 pub const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The text without its byte order mark. The error is a reason such as "is not UTF-8 (line 3)".
-pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
-    let mut text = match *bytes {
-        [0xff, 0xfe, ..] => utf16(&bytes, u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] => utf16(&bytes, u16::from_be_bytes)?,
-        _ => exact_utf8(bytes)?,
-    };
-    if text.starts_with(BYTE_ORDER_MARK) {
-        text.remove(0);
+pub fn decode(mut bytes: Vec<u8>) -> Result<String, String> {
+    let (encoding, mark_bytes) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
+    bytes.drain(..mark_bytes);
+    if encoding == UTF_8 {
+        return exact_utf8(bytes);
     }
-    Ok(text)
+    let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes);
+    text.map(String::from).ok_or_else(|| "is damaged UTF-16".to_owned())
 }
 
 /// The text byte for byte, which must be UTF-8. The error is a reason, as for [`decode`].
@@ -39,13 +39,6 @@ pub fn trim(value: &str) -> &str {
 pub fn unquote(value: &str) -> &str {
     let inside = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
     inside('"').or_else(|| inside('\'')).unwrap_or(value)
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let units = bytes.as_chunks::<2>().0.iter().copied().map(unit);
-    let text = char::decode_utf16(units).collect::<Result<String, _>>();
-    let text = text.ok().filter(|_| bytes.len().is_multiple_of(2));
-    text.ok_or_else(|| "is damaged UTF-16".to_owned())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The weighted lists of `Accept` and `Accept-Encoding` (RFC 9110, section 12.4.2).
+//! The weighted lists of `Accept`, `Accept-Encoding` and `Accept-Language` (RFC 9110, section 12.4.2).
 
 /// The weight of an item without a `q` parameter. Weights are in thousandths.
 const WEIGHT_MAX: u16 = 1_000;
@@ -17,6 +17,13 @@ impl<'a> Preferences<'a> {
     /// Whether the header is missing or lists nothing.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// The first of the acceptable items with the highest weight, among those that `known` maps.
+    pub fn best<T>(&self, known: impl Fn(&str) -> Option<T>) -> Option<T> {
+        let acceptable = self.0.iter().filter(|(_, weight)| *weight > 0);
+        let items = acceptable.filter_map(|&(name, weight)| Some((known(name)?, weight)));
+        items.min_by_key(|&(_, weight)| WEIGHT_MAX - weight).map(|(item, _)| item)
     }
 
     /// The weight of the first of `names` that is listed. Pass the most specific name first.

@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use rollcall_base::admin_api::instances::InstanceJson;
 use rollcall_base::admin_api::services::ConnectionDetails;
 use rollcall_base::http::params::canonical;
@@ -121,7 +122,7 @@ pub(crate) fn marked_publisher<'a>(
     marked: &'a [EffectiveInstance],
 ) -> RegistrationJson<'a> {
     let data_list = row.boxes.iter().map(|text| DataBox {
-        bytes: base64(&java_string(text)),
+        bytes: BASE64_STANDARD.encode(java_string(text)),
         serialization: 1,
         object: text,
     });
@@ -245,21 +246,6 @@ fn modified_utf8(text: &str) -> Vec<u8> {
     bytes
 }
 
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for group in bytes.chunks(3) {
-        let mut padded = [0; 4];
-        padded[1..=group.len()].copy_from_slice(group);
-        let bits = u32::from_be_bytes(padded);
-        for index in 0..4 {
-            let digit = DIGITS[(bits >> (18 - 6 * index)) as usize & 63];
-            text.push(if index <= group.len() { char::from(digit) } else { '=' });
-        }
-    }
-    text
-}
-
 /// Java's `String.hashCode`.
 pub(crate) fn java_hash(text: &str) -> i32 {
     text.encode_utf16()
@@ -273,11 +259,11 @@ mod tests {
     #[test]
     fn a_value_is_serialized_as_in_sofaregistry() {
         assert_eq!(
-            base64(&java_string("10.0.0.1:12200?weight=100")),
+            BASE64_STANDARD.encode(java_string("10.0.0.1:12200?weight=100")),
             "rO0ABXQAGTEwLjAuMC4xOjEyMjAwP3dlaWdodD0xMDA="
         );
-        assert_eq!(base64(&java_string("one")), "rO0ABXQAA29uZQ==");
-        assert_eq!(base64(&java_string("zwei-ü")), "rO0ABXQAB3p3ZWktw7w=");
+        assert_eq!(BASE64_STANDARD.encode(java_string("one")), "rO0ABXQAA29uZQ==");
+        assert_eq!(BASE64_STANDARD.encode(java_string("zwei-ü")), "rO0ABXQAB3p3ZWktw7w=");
     }
 
     #[test]
@@ -290,14 +276,6 @@ mod tests {
     #[test]
     fn modified_utf8_has_no_zero_byte_and_no_four_byte_form() {
         assert_eq!(modified_utf8("\0é€𝄞"), b"\xc0\x80\xc3\xa9\xe2\x82\xac\xed\xa0\xb4\xed\xb4\x9e");
-    }
-
-    #[test]
-    fn base64_pads_to_groups_of_four() {
-        assert_eq!(
-            ["", "f", "fo", "foo", "foob"].map(|text| base64(text.as_bytes())),
-            ["", "Zg==", "Zm8=", "Zm9v", "Zm9vYg=="]
-        );
     }
 
     #[test]

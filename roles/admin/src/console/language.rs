@@ -9,6 +9,7 @@ use std::pin::pin;
 
 use hyper::HeaderMap;
 use hyper::header::ACCEPT_LANGUAGE;
+use rollcall_protocol::http::Preferences;
 
 use crate::auth::tickets::cookies;
 
@@ -39,18 +40,8 @@ impl Language {
     /// The language for a request with these headers.
     pub(crate) fn of_request(headers: &HeaderMap) -> Self {
         let chosen = cookies(headers, COOKIE_NAME).find_map(Self::of_tag);
-        chosen.or_else(|| Self::preferred(headers)).unwrap_or(Self::English)
-    }
-
-    /// The first of those with the highest weight in `Accept-Language`.
-    fn preferred(headers: &HeaderMap) -> Option<Self> {
-        let values = headers.get_all(ACCEPT_LANGUAGE).into_iter().filter_map(|it| it.to_str().ok());
-        let weighted = values.flat_map(|it| it.split(',')).filter_map(|item| {
-            let (tag, weight) = item.split_once(';').unwrap_or((item, "q=1"));
-            let weight: f32 = weight.trim().strip_prefix("q=")?.parse().ok()?;
-            (weight > 0.0).then_some((Self::of_tag(tag.trim())?, weight))
-        });
-        weighted.reduce(|best, it| if it.1 > best.1 { it } else { best }).map(|it| it.0)
+        let lines = headers.get_all(ACCEPT_LANGUAGE).into_iter().filter_map(|it| it.to_str().ok());
+        chosen.or_else(|| Preferences::parse(lines).best(Self::of_tag)).unwrap_or(Self::English)
     }
 
     /// The language with the primary subtag of a tag, such as `zh` in `zh-CN`.

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::{fs, io};
 
+use data_encoding::HEXLOWER;
 use rollcall_cluster::link::Secret;
 use rollcall_io::file::replace;
 use rollcall_io::host::random_bytes;
@@ -54,7 +55,7 @@ pub fn root_secret(cluster: &ClusterConfig, data: &Path) -> io::Result<Option<Se
 fn load_or_create(file: &Path) -> io::Result<Secret> {
     let text = match fs::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let generated = random_bytes::<32>().map(|byte| format!("{byte:02x}")).concat();
+            let generated = HEXLOWER.encode(&random_bytes::<32>());
             replace(file, generated.as_bytes()).map_err(io::Error::other)?;
             generated.into_bytes()
         }

@@ -11,6 +11,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use data_encoding::HEXLOWER;
 use rollcall_io::host::random_bytes;
 use rustix::fs::{Mode, OFlags};
 
@@ -40,7 +41,7 @@ pub struct LocalToken {
 impl LocalToken {
     /// Writes a random token for the admin ports at `addresses`, which must be bound.
     pub fn create(directory: &Path, addresses: &[SocketAddr]) -> io::Result<Self> {
-        let token = random_bytes::<TOKEN_BYTES>().map(|byte| format!("{byte:02x}")).concat();
+        let token = HEXLOWER.encode(&random_bytes::<TOKEN_BYTES>());
         register_secret(&token);
         overwrite(&directory.join(TOKEN_FILE), &format!("{token}\n"))?;
         let lines = [network_namespace()].into_iter();

@@ -7,7 +7,7 @@ use rollcall_meta_core::auth::ANONYMOUS;
 use serde::Serialize;
 
 use super::masked::MaskedString;
-use super::password_text::{check_password, likely_mistakes};
+use super::password_text::check_password;
 use super::secret::{Source, source};
 use super::settings::{RawSettings, read_text};
 
@@ -41,11 +41,6 @@ impl FirstUser {
         }
         // An error stops the node. Returning a user anyway avoids a second error about `open`.
         let (password, file) = read_password(source?, settings);
-        for mistake in likely_mistakes(&password) {
-            settings.warn(format!(
-                "the password of the first user {mistake}; it is used exactly as written"
-            ));
-        }
         let name = name.unwrap_or_else(|| DEFAULT_NAME.to_owned());
         Some(Self { name, password: MaskedString::new(password), file })
     }

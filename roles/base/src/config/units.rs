@@ -4,21 +4,31 @@
 
 use std::time::Duration;
 
-const NANOS_PER_SECOND: u128 = 1_000_000_000;
+use bytesize::ByteSize;
+
+/// `humantime` panics on a sum of exactly 2^64 seconds, which takes more digits than this.
+const DURATION_DIGITS_MAX: usize = 16;
 const DURATION: &str = "must be a duration such as 500ms, 5s, 10m, 1h30m or 7d";
 const SIZE: &str = "must be a size such as 512KiB, 64MiB, 4GiB or 4GB";
 
 /// Parses a duration such as `5s`, `1.5h` or `1h30m`. A whole number alone counts in `plain_unit`.
 pub fn duration(text: &str, plain_unit: Duration) -> Result<Duration, String> {
-    let nanos = match text.trim().parse::<u64>() {
-        Ok(count) => u128::from(count).checked_mul(plain_unit.as_nanos()),
-        Err(_) => sum(text, nanos_in),
+    let duration = match text.trim().parse::<u64>() {
+        Ok(count) => {
+            let nanos = plain_unit.as_nanos().saturating_mul(count.into());
+            (nanos <= Duration::MAX.as_nanos()).then(|| Duration::from_nanos_u128(nanos))
+        }
+        Err(_) if is_unclear(text) => None,
+        Err(_) => humantime::parse_duration(&text.to_ascii_lowercase()).ok(),
     };
-    let duration = nanos.and_then(|nanos| {
-        let seconds = u64::try_from(nanos / NANOS_PER_SECOND).ok()?;
-        Some(Duration::new(seconds, (nanos % NANOS_PER_SECOND) as u32))
-    });
     duration.ok_or_else(|| DURATION.to_owned())
+}
+
+/// `1M` may be a minute or a month, and `humantime` would read `1 30m` as 130 minutes.
+fn is_unclear(text: &str) -> bool {
+    text.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M")
+        || text.split(char::is_alphabetic).any(|number| number.split_whitespace().count() > 1)
+        || text.bytes().filter(u8::is_ascii_digit).count() > DURATION_DIGITS_MAX
 }
 
 /// Parses a duration in which a whole number alone counts seconds.
@@ -32,10 +42,12 @@ pub fn bytes(text: &str) -> Result<u64, String> {
     if let Ok(count) = text.parse() {
         return Ok(count);
     }
-    match sum(text, bytes_in).map(u64::try_from) {
-        Some(Ok(count)) => Ok(count),
+    // `bytesize` saturates on overflow.
+    let count = text.parse().ok().map(|ByteSize(count)| count).filter(|it| *it < u64::MAX);
+    match count {
+        Some(count) if text.ends_with(['B', 'b', 'I', 'i']) => Ok(count),
         // The JVM reads 4G as 4GiB, and Kubernetes as 4GB.
-        None if sum(&format!("{text}iB"), bytes_in).is_some() => Err(format!(
+        Some(_) if text.ends_with(char::is_alphabetic) => Err(format!(
             "has an ambiguous unit: write {text}iB for powers of 1024, or {text}B for powers of 1000"
         )),
         _ => Err(SIZE.to_owned()),
@@ -64,59 +76,6 @@ pub(super) fn in_unit_of(key: &str, text: &str) -> Result<String, String> {
     }
 }
 
-fn nanos_in(unit: &str) -> Option<u128> {
-    // `1M` could be a month.
-    if unit == "M" {
-        return None;
-    }
-    let seconds = match &*unit.to_ascii_lowercase() {
-        "ms" => return Some(NANOS_PER_SECOND / 1_000),
-        "s" | "sec" | "second" | "seconds" => 1,
-        "m" | "min" | "minute" | "minutes" => 60,
-        "h" | "hour" | "hours" => 60 * 60,
-        "d" | "day" | "days" => 24 * 60 * 60,
-        _ => return None,
-    };
-    Some(seconds * NANOS_PER_SECOND)
-}
-
-fn bytes_in(unit: &str) -> Option<u128> {
-    let unit = unit.to_ascii_lowercase();
-    if unit == "b" {
-        return Some(1);
-    }
-    let (prefix, rest) = unit.split_at_checked(1)?;
-    let power = u32::try_from("kmgtp".find(prefix)? + 1).ok()?;
-    match rest {
-        "i" | "ib" => Some(1_024_u128.pow(power)),
-        "b" => Some(1_000_u128.pow(power)),
-        _ => None,
-    }
-}
-
-/// Adds up one or more numbers, each followed by a unit. `None` for any other text, and on overflow.
-fn sum(text: &str, value_of: fn(&str) -> Option<u128>) -> Option<u128> {
-    let (mut rest, mut total) = (text.trim(), 0_u128);
-    loop {
-        let (number, after) = split_while(rest, |it| it.is_ascii_digit() || it == '.');
-        let (unit, after) = split_while(after, |it| it.is_ascii_alphabetic());
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
-        let scale = 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-        total = total.checked_add(digits.checked_mul(value_of(unit)?)? / scale)?;
-        if after.is_empty() {
-            return Some(total);
-        }
-        rest = after;
-    }
-}
-
-/// The longest prefix of such characters, and the rest without leading whitespace.
-fn split_while(text: &str, is_part: fn(char) -> bool) -> (&str, &str) {
-    let (prefix, rest) = text.split_at(text.find(|it| !is_part(it)).unwrap_or(text.len()));
-    (prefix, rest.trim_start())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -129,6 +88,9 @@ mod tests {
             ("1.5s", 1_500),
             ("2 min", 120_000),
             ("1h30m", 5_400_000),
+            ("1m 30s", 90_000),
+            ("1.5H", 5_400_000),
+            ("10MIN", 600_000),
             ("7d", 604_800_000),
         ] {
             assert_eq!(seconds(text), Ok(Duration::from_millis(millis)), "{text}");
@@ -145,6 +107,9 @@ mod tests {
             ("4Gi", 4 << 30),
             ("1.5 mib", 3 << 19),
             ("2kB", 2_000),
+            ("3MB", 3_000_000),
+            ("1TB", 1_000_000_000_000),
+            ("1Ti", 1 << 40),
         ] {
             assert_eq!(bytes(text), Ok(count), "{text}");
         }
@@ -156,7 +121,8 @@ mod tests {
         let huge = "9".repeat(38);
         let huge = [format!("{huge}d"), format!("{huge}PiB"), format!("0.{huge}99s")];
         let odd = ["", "s", ".s", "-5s", "1.5", "1.2.3s", "1,5s", "5x", "5s 5", "1M", "5é"];
-        for text in odd.into_iter().chain(huge.iter().map(String::as_str)) {
+        let misread = ["1h30M", "1 30m", "18446744073709551615s1000ms", "18446744073709551616"];
+        for text in odd.into_iter().chain(misread).chain(huge.iter().map(String::as_str)) {
             assert!(seconds(text).is_err() && bytes(text).is_err(), "{text}");
         }
     }

@@ -1,6 +1,9 @@
 //! The times that a history query takes and returns.
 
-use time::{Date, Month, OffsetDateTime};
+use time::OffsetDateTime;
+use time::format_description::BorrowedFormatItem;
+use time::macros::format_description;
+use time::parsing::Parsed;
 
 use crate::config::units;
 
@@ -10,14 +13,22 @@ const EXPECTED: &str =
 const UNIX_SECONDS_MIN: u64 = 1_000_000_000;
 /// A plain number from this on is in milliseconds.
 const UNIX_MS_MIN: u64 = 100_000_000_000;
+const PRINTED: &[BorrowedFormatItem<'_>] =
+    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
+/// RFC 3339, in which all that follows the date is optional. The `+` of an offset arrives as a space
+/// in a query that is not encoded.
+const ACCEPTED: &[BorrowedFormatItem<'_>] = format_description!(
+    version = 2,
+    "[year]-[month padding:none]-[day padding:none][optional [\
+        [first [T][t][ ]][hour padding:none]:[minute][optional [:[second][optional [.[subsecond]]]]]\
+        [optional [[first [Z][z]\
+            [[offset_hour sign:mandatory]:[offset_minute]][ [offset_hour]:[offset_minute]]]]]]]"
+);
 
 /// Formats Unix milliseconds as in RFC 3339.
 pub fn utc(ms: u64) -> String {
-    let time = OffsetDateTime::from_unix_timestamp((ms / 1_000).cast_signed());
-    let time = time.unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let ((year, month, day), (hour, minute, second)) = (time.to_calendar_date(), time.to_hms());
-    let (month, ms) = (u8::from(month), ms % 1_000);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
+    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
+    time.unwrap_or(OffsetDateTime::UNIX_EPOCH).format(PRINTED).unwrap_or_default()
 }
 
 /// Parses an age, a date with an optional time and offset, or a Unix time, into Unix milliseconds.
@@ -35,30 +46,10 @@ pub fn parse_time(text: &str, now_ms: u64) -> Result<u64, &'static str> {
 }
 
 fn parse_date_time(text: &str) -> Option<u64> {
-    let (date, time) = text.split_once(['T', 't', ' ']).unwrap_or((text, "00:00"));
-    let [year, month, day] = date.split('-').collect::<Vec<_>>()[..] else {
-        return None;
-    };
-    let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
-    let date = Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()?;
-    let midnight_ms = date.midnight().assume_utc().unix_timestamp() * 1_000;
-    // The `+` of an offset arrives as a space in a query that is not encoded.
-    let local_ms = match (time.split_once(['+', ' ']), time.split_once('-')) {
-        (Some((time, offset)), _) => clock_ms(time)? - clock_ms(offset)?,
-        (_, Some((time, offset))) => clock_ms(time)? + clock_ms(offset)?,
-        _ => clock_ms(time.trim_end_matches(['Z', 'z']))?,
-    };
-    u64::try_from(midnight_ms + local_ms).ok()
-}
-
-/// Parses `HH:MM[:SS[.fraction]]`.
-fn clock_ms(text: &str) -> Option<i64> {
-    let (hour, rest) = text.split_once(':')?;
-    let (minute, seconds) = rest.split_once(':').unwrap_or((rest, "0"));
-    let below = |text: &str, end: u8| text.parse::<u8>().ok().filter(|it| *it < end).map(i64::from);
-    let seconds = seconds.parse::<f64>().ok().filter(|it| (0.0..60.0).contains(it));
-    let ms = seconds.map(|it| (it * 1_000.0).round() as i64)?;
-    Some((below(hour, 24)? * 60 + below(minute, 60)?) * 60_000 + ms)
+    let mut parsed = Parsed::new().with_hour_24(0)?.with_offset_hour(0)?;
+    parsed.parse_items(text.as_bytes(), ACCEPTED).ok().filter(|rest| rest.is_empty())?;
+    let time = OffsetDateTime::try_from(parsed).ok()?;
+    u64::try_from(time.unix_timestamp_nanos().div_euclid(1_000_000)).ok()
 }
 
 #[cfg(test)]
@@ -83,12 +74,20 @@ mod tests {
             ("2026-03-01 03:12", 250),
             ("2026-03-01T11:12:00+08:00", 250),
             ("2026-02-28T22:12:00-05:00", 250),
+            ("2026-03-01T03:12", 250),
+            ("2026-3-1 3:12", 250),
+            ("2026-03-01t03:12:00.2z", 50),
+            ("2026-03-01T11:12:00 08:00", 250),
+            ("2026-03-01T02:42-00:30", 250),
             ("2026-03-01", 11_520_250),
         ] {
             assert_eq!(parse_time(text, NOW_MS), Ok(NOW_MS - earlier_ms), "{text}");
         }
         for text in ["", "soon", "-5m", "03:12", "2026-02-30", "2026-03-01T25:00", "1960-01-01"] {
             assert_eq!(parse_time(text, NOW_MS), Err(EXPECTED), "{text}");
+        }
+        for end in ["T", "T03", "T03:12+08", "T03:12 PM", "T03:12Z+08:00", "T03:12:60"] {
+            assert_eq!(parse_time(&format!("2026-03-01{end}"), NOW_MS), Err(EXPECTED), "{end}");
         }
     }
 }

@@ -13,6 +13,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use data_encoding::HEXLOWER_PERMISSIVE as HEX;
 use rollcall_io::tls::{IssuedCertificate, RevokedName};
 use rollcall_protocol::encoding::saved_text::BYTE_ORDER_MARK;
 
@@ -59,8 +60,9 @@ impl Ledger {
         let issued = self
             .issued
             .iter()
-            .map(|it| format!("{} {} {}\n", hex(&it.serial), it.not_before_s, it.name));
-        let revoked = self.revoked.iter().map(|(serial, name)| format!("{} {name}\n", hex(serial)));
+            .map(|it| format!("{} {} {}\n", HEX.encode(&it.serial), it.not_before_s, it.name));
+        let revoked =
+            self.revoked.iter().map(|(serial, name)| format!("{} {name}\n", HEX.encode(serial)));
         for (file, text) in [
             (&self.issued_file, issued.collect::<String>()),
             (&self.revoked_file, revoked.collect()),
@@ -128,20 +130,10 @@ fn records(file: &Path) -> Result<Vec<(Vec<u8>, String)>, CertificateError> {
     };
     let records = text.trim_start_matches(BYTE_ORDER_MARK).lines().filter_map(|line| {
         let (serial, rest) = line.split_once(' ').unwrap_or((line, ""));
-        let serial = decode_hex(serial).filter(|serial| !serial.is_empty())?;
+        let serial = HEX.decode(serial.as_bytes()).ok().filter(|serial| !serial.is_empty())?;
         Some((serial, rest.to_owned()))
     });
     Ok(records.collect())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn decode_hex(hex: &str) -> Option<Vec<u8>> {
-    let pairs = (0..hex.len()).step_by(2);
-    let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
-    pairs.map(byte).collect()
 }
 
 #[cfg(test)]

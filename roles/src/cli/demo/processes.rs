@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use data_encoding::HEXLOWER;
 use rollcall_io::host::random_bytes;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -116,5 +117,5 @@ impl DemoNodes {
 }
 
 fn random_secret() -> String {
-    random_bytes::<16>().map(|byte| format!("{byte:02x}")).concat()
+    HEXLOWER.encode(&random_bytes::<16>())
 }

@@ -1,5 +1,7 @@
 //! Parses and computes values. One that cannot be computed is an error only if it is imported.
 
+use data_encoding::HEXLOWER_PERMISSIVE;
+
 use super::SqlValue;
 use super::budget::DumpBudget;
 use super::lexer::{Lexer, SqlToken};
@@ -157,10 +159,9 @@ pub(super) fn check_depth(depth: usize) -> Result<(), String> {
 }
 
 fn from_hex(digits: &[u8]) -> Result<SqlValue, String> {
-    let add = |sum: u8, digit: &u8| Some((sum << 4) | char::from(*digit).to_digit(16)? as u8);
-    let bytes: Option<Vec<u8>> =
-        digits.rchunks(2).rev().map(|pair| pair.iter().try_fold(0, add)).collect();
-    Ok(Some(utf8(&bytes.ok_or("expected hexadecimal digits")?)?.into()))
+    let even = [&b"0"[..digits.len() % 2], digits].concat();
+    let bytes = HEXLOWER_PERMISSIVE.decode(&even).map_err(|_| "expected hexadecimal digits")?;
+    Ok(Some(utf8(&bytes)?.into()))
 }
 
 fn utf8(bytes: &[u8]) -> Result<&str, &'static str> {

@@ -2,22 +2,17 @@
 
 use std::io::Read;
 
-/// Even, so that no UTF-16 unit is split.
+use encoding_rs::{Decoder, DecoderResult, UTF_16BE, UTF_16LE};
+
 const CHUNK_BYTES: usize = 16 << 10;
 /// How far the lexer may look ahead: enough to recognize a line by its beginning.
 const LOOKAHEAD_BYTES: usize = 256;
 
-#[derive(Clone, Copy)]
-enum ScriptEncoding {
-    Utf8,
-    Utf16(fn([u8; 2]) -> u16),
-}
-
 pub(super) struct ScriptInput<'a> {
     source: &'a mut dyn Read,
-    encoding: Option<ScriptEncoding>,
-    /// The first half of a surrogate pair that the next chunk completes.
-    surrogate: Option<u16>,
+    is_started: bool,
+    /// `None` for UTF-8. It is not checked here, because other tables may hold any bytes.
+    utf16: Option<Decoder>,
     buffer: Vec<u8>,
     position: usize,
     is_exhausted: bool,
@@ -28,12 +23,11 @@ pub(super) struct ScriptInput<'a> {
 
 impl<'a> ScriptInput<'a> {
     pub(super) fn new(source: &'a mut dyn Read) -> Self {
-        let (encoding, surrogate, buffer) = (None, None, Vec::new());
         Self {
             source,
-            encoding,
-            surrogate,
-            buffer,
+            is_started: false,
+            utf16: None,
+            buffer: Vec::new(),
             position: 0,
             is_exhausted: false,
             line: 1,
@@ -69,18 +63,22 @@ impl<'a> ScriptInput<'a> {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
         let read = self.source.take(CHUNK_BYTES as u64).read_to_end(&mut chunk);
         self.is_exhausted = read.map_err(|error| error.to_string())? < CHUNK_BYTES;
-        let encoding = *self.encoding.get_or_insert(match *chunk {
-            [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => ScriptEncoding::Utf16(u16::from_le_bytes),
-            [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => ScriptEncoding::Utf16(u16::from_be_bytes),
-            _ => ScriptEncoding::Utf8,
-        });
-        if let ScriptEncoding::Utf16(unit) = encoding {
-            let (pairs, odd) = chunk.as_chunks::<2>();
-            let mut units = Vec::from_iter(self.surrogate);
-            units.extend(pairs.iter().copied().map(unit));
-            self.surrogate = units.pop_if(|it| !self.is_exhausted && (0xd800..0xdc00).contains(it));
-            let text = String::from_utf16(&units).ok().filter(|_| odd.is_empty());
-            chunk = text.ok_or("the text after this point is damaged UTF-16")?.into_bytes();
+        if !std::mem::replace(&mut self.is_started, true) {
+            self.utf16 = match *chunk {
+                [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => Some(UTF_16LE.new_decoder()),
+                [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => Some(UTF_16BE.new_decoder()),
+                _ => None,
+            };
+        }
+        if let Some(decoder) = &mut self.utf16 {
+            // Two bytes become at most three.
+            let mut text = String::with_capacity(2 * CHUNK_BYTES);
+            let (result, _) =
+                decoder.decode_to_string_without_replacement(&chunk, &mut text, self.is_exhausted);
+            if result != DecoderResult::InputEmpty {
+                return Err("the text after this point is damaged UTF-16".to_owned());
+            }
+            chunk = text.into_bytes();
         }
         self.buffer.extend_from_slice(&chunk);
         Ok(())
