@@ -1,5 +1,6 @@
 //! Access keys and the permissions that they give clients and operators.
 
+mod config_rights;
 mod console_users;
 mod first_user;
 mod logins;
