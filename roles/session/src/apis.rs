@@ -1,4 +1,4 @@
-//! The gateway of one core, together with the Nacos and `/v1` front ends on top of it.
+//! The Nacos and `/v1` front ends of one core, together with the parts that they share.
 //!
 //! The worker calls this type for everything that involves more than one of them: startup and
 //! shutdown.
@@ -17,6 +17,7 @@ use rollcall_cluster::stats::Stats;
 use rollcall_core::limits;
 use rollcall_core::persistent::probes::ProbeNetworks;
 use rollcall_core::session::WriteEpoch;
+use rollcall_core::virtual_connections::TableOptions;
 use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::http::HttpServer;
 use rollcall_io::net::{NetOptions, TransportKind};
@@ -25,14 +26,23 @@ use rollcall_protocol::nacos::{ContextPath, Visibility};
 use rollcall_protocol::support::tables::Seed;
 use rollcall_protocol::support::transfer_memory::TransferMemory;
 
-use super::gateway::{Gateway, GatewayOptions, SharedAdmission, StoredInstances};
+use super::admission::SharedAdmission;
+use super::auth::ClientAuth;
+use super::cluster_queries::ClusterQueries;
+use super::config_store::{ClientConfigs, ListenerDriver};
+use super::control::ControlClient;
+use super::gateway::Gateway;
 use super::http::HttpApi;
 use super::http_port::HttpPort;
+use super::instances::ClientInstances;
+use super::logins::ConnectionLogins;
 use super::nacos::Nacos;
+use super::probes::InstanceProbes;
+use super::shared::SharedParts;
 
 pub use super::http_port::HttpSources;
 
-/// The configuration of the gateway and its front ends.
+/// The configuration of the front ends.
 #[derive(Clone, Debug)]
 pub struct ApiOptions {
     /// The source of config entries of each core.
@@ -72,20 +82,18 @@ pub struct ApiListeners {
     pub http: Option<HttpSources>,
 }
 
-/// The gateway, the Nacos front end and the `/v1` API of one core.
+/// The Nacos front end and the `/v1` API of one core.
 pub struct ClientApis {
-    /// The virtual connections of all front ends except Bolt.
-    pub gateway: Rc<Gateway>,
+    /// What they share with each other and with DNS.
+    pub shared: SharedParts,
     /// The Nacos front end.
     pub nacos: Rc<Nacos>,
-    /// The probes of persistent instances.
-    pub stored: Rc<StoredInstances>,
-    http: Rc<HttpApi>,
+    pub(crate) control: Rc<ControlClient>,
+    pub(crate) listeners: Rc<ListenerDriver>,
+    pub(crate) probes: Rc<InstanceProbes>,
+    http_port: HttpPort,
     /// Serves both HTTP APIs.
     http_server: RefCell<Option<HttpServer>>,
-    admin_port: u16,
-    is_admin_path: fn(&str) -> bool,
-    context_path: ContextPath,
 }
 
 impl ClientApis {
@@ -98,32 +106,40 @@ impl ClientApis {
         admission: Arc<Admission>,
         requests: SharedAdmission,
     ) -> Rc<Self> {
-        let gateway_options = GatewayOptions {
-            config_feed: Arc::clone(&options.config_feeds[core.index()]),
-            transfer_memory: options.transfer_memory,
-            writes: options.writes,
-            zone: options.zone,
-            visibility: options.visibility,
-            access: options.access,
-            admission,
+        let ApiOptions { transfer_memory, writes, zone, visibility, .. } = options;
+        let control = Rc::new(ControlClient::new(core, wake_handle.clone()));
+        let auth = Rc::new(ClientAuth::new(options.access, control.clone()));
+        let (guard, memory) = (auth.guard.borrow().clone(), transfer_memory.budget().clone());
+        let table = TableOptions { core, seed, zone, visibility, guard, memory };
+        let gateway = Rc::new(Gateway::new(wake_handle, auth.clone(), admission.clone(), table));
+        let listeners = Rc::new(ListenerDriver::new(gateway.clone()));
+        let feed = options.config_feeds[core.index()].clone();
+        let configs = ClientConfigs::new(feed, transfer_memory, control.clone(), listeners.clone());
+        let probes = InstanceProbes::new(gateway.clone(), control.clone(), options.probe_networks);
+        let shared = SharedParts {
+            logins: Rc::new(ConnectionLogins::new(&gateway, listeners.clone())),
+            configs: Rc::new(configs),
+            instances: Rc::new(ClientInstances::new(gateway.clone(), control.clone(), visibility)),
+            queries: Rc::new(ClusterQueries::new(&auth, control.clone(), visibility, writes)),
+            auth,
             requests,
-        };
-        let gateway = Rc::new(Gateway::new(core, wake_handle, seed, gateway_options));
-        Rc::new(Self {
-            stored: StoredInstances::new(Rc::clone(&gateway), options.probe_networks),
-            nacos: Rc::new(Nacos::new(
-                Rc::clone(&gateway),
-                options.traced_clients,
-                options.check_names,
-                options.compress_pushes,
-            )),
-            http: Rc::new(HttpApi::new(Rc::clone(&gateway))),
+            admission,
             gateway,
-            http_server: RefCell::default(),
+        };
+        let ApiOptions { traced_clients, check_names, compress_pushes, .. } = options;
+        let nacos =
+            Rc::new(Nacos::new(shared.clone(), traced_clients, check_names, compress_pushes));
+        let http_port = HttpPort {
+            is_handoff: false,
+            shared: shared.clone(),
+            nacos: Rc::clone(&nacos),
+            http: Rc::new(HttpApi::new(shared.clone())),
             admin_port: options.admin_port,
             is_admin_path: options.is_admin_path,
             context_path: options.context_path,
-        })
+        };
+        let http_server = RefCell::default();
+        Rc::new(Self { shared, nacos, control, listeners, probes, http_port, http_server })
     }
 
     /// Starts accepting clients.
@@ -136,16 +152,7 @@ impl ClientApis {
         let ApiListeners { grpc, http } = listeners;
         let has_no_listeners = grpc.is_empty() && http.iter().all(|it| it.listeners.is_empty());
         if let Some(sources) = http {
-            let port = HttpPort {
-                is_handoff: false,
-                gateway: Rc::clone(&self.gateway),
-                nacos: Rc::clone(&self.nacos),
-                http: Rc::clone(&self.http),
-                admin_port: self.admin_port,
-                is_admin_path: self.is_admin_path,
-                context_path: self.context_path.clone(),
-            };
-            self.http_server.replace(Some(port.start(sources)?));
+            self.http_server.replace(Some(self.http_port.clone().start(sources)?));
         }
         if has_no_listeners {
             return Ok(());

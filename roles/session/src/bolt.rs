@@ -31,8 +31,8 @@ use rollcall_protocol::sofa::{
     self, Acknowledgement, Glance, MessageError, register_response, server_exception,
 };
 
+use crate::admission::SharedAdmission;
 use crate::connections::ConnectionListener;
-use crate::gateway::SharedAdmission;
 use crate::permissions::BoltPermissions;
 use admission::FrameOrigin;
 use cancel::CancelPolicy;

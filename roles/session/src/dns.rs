@@ -30,7 +30,8 @@ use rollcall_protocol::model::traffic::ClientTraffic;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use rollcall_protocol::support::tables::Seed;
 
-use crate::gateway::{Endpoints, Gateway, ListSink, ListUpdate, ListWatcher};
+use crate::gateway::{Endpoints, ListSink, ListUpdate, ListWatcher};
+use crate::shared::SharedParts;
 
 /// After a search the task pauses this many times as long, so made-up names use about a tenth of
 /// the time.
@@ -68,7 +69,7 @@ enum ReplyTo {
 /// The DNS front end of one core.
 pub struct Dns {
     this: Weak<Self>,
-    gateway: Rc<Gateway>,
+    shared: SharedParts,
     /// Stands for all DNS clients. Its address is that of the listener.
     caller: Caller,
     server: RefCell<DnsServer<ReplyTo>>,
@@ -91,7 +92,7 @@ pub struct Dns {
 impl Dns {
     /// Starts serving on these sockets. Returns `None` if there are none.
     pub fn start(
-        gateway: &Rc<Gateway>,
+        shared: &SharedParts,
         sockets: UdpServerSockets,
         seed: Seed,
         options: DnsOptions,
@@ -106,7 +107,7 @@ impl Dns {
         let create = |resumed| {
             Rc::new_cyclic(|this| Self {
                 this: Weak::clone(this),
-                gateway: Rc::clone(gateway),
+                shared: shared.clone(),
                 caller: caller.clone(),
                 server: RefCell::new(DnsServer::new(seed, options.0.clone())),
                 udp: Rc::clone(&udp),
@@ -114,13 +115,13 @@ impl Dns {
                 resumed,
                 address: Cell::new(SHARED_ADDRESS),
                 watcher: RefCell::default(),
-                keys_version: Cell::new(gateway.keys_version()),
+                keys_version: Cell::new(shared.auth.keys_version()),
                 is_searching: Cell::default(),
                 traffic: Cell::default(),
             })
         };
         let dns = create(Some(create(None)));
-        let admission = Arc::clone(&gateway.admission);
+        let admission = Arc::clone(&shared.admission);
         dns.tcp.replace(Some(TcpFallback::start(streams, admission, &dns)?));
         Ok(Some(dns))
     }
@@ -173,7 +174,7 @@ impl Dns {
 
     /// Follows a change of the access keys, and runs the server's timeout if it is due.
     pub fn sweep(&self, now: Instant) {
-        let version = self.gateway.keys_version();
+        let version = self.shared.auth.keys_version();
         if self.keys_version.replace(version) != version {
             self.front_ends().for_each(|it| it.server.borrow_mut().on_access_changed());
         }
@@ -191,7 +192,7 @@ impl Dns {
     /// Returns whether the core may sleep. If it may, the next question wakes it.
     pub fn prepare_sleep(&self) -> bool {
         let mut udp = self.udp.borrow_mut();
-        self.keys_version.get() == self.gateway.keys_version()
+        self.keys_version.get() == self.shared.auth.keys_version()
             && udp.as_mut().is_none_or(UdpServer::prepare_sleep)
     }
 
@@ -227,7 +228,7 @@ impl Dns {
     }
 
     fn authorize(&self, service: &DataInfoId) -> Result<Grant, Refusal> {
-        self.gateway.authorize(&self.caller, Permission::Subscribe, service)
+        self.shared.auth.authorize(&self.caller, Permission::Subscribe, service)
     }
 
     /// Calls the server, and performs its output.
@@ -282,7 +283,7 @@ impl Dns {
                 let local = self.caller.peer;
                 let peer = SocketAddr::new(self.address.get(), local.port());
                 none.insert(ListWatcher::new(
-                    &self.gateway,
+                    &self.shared.gateway,
                     ClientKind::Cache,
                     Endpoints { peer, local, is_forwarded: false },
                     sink,
@@ -312,7 +313,7 @@ impl Dns {
     async fn search_batch(&self) -> Duration {
         let searches = self.server.borrow().next_searches();
         let started_at = CoreClock::monotonic();
-        let found = self.gateway.search_names(searches.clone()).await;
+        let found = self.shared.queries.search_names(searches.clone()).await;
         let now = CoreClock::monotonic();
         let pause = match found {
             Some(_) => (now.since(started_at) * PAUSE_FACTOR).min(PAUSE_MAX),
@@ -361,7 +362,7 @@ impl TcpRequestHandler for Dns {
     }
 
     fn on_refused(&self, peer: SocketAddr, refusal: &Refusal) {
-        self.gateway.refuse(Protocol::Dns, peer, refusal);
+        self.shared.auth.refuse(Protocol::Dns, peer, refusal);
     }
 }
 

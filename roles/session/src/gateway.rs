@@ -1,116 +1,56 @@
 //! Drives a core's [`VirtualConnections`] for the front ends that do not speak Bolt.
 //!
 //! It gives the table the time, carries out its effects and wakes the worker. A front end reaches the
-//! table only with a grant from the core's guard. The gateway also holds the channel to the control
-//! executor, and the config entries.
+//! table only with a grant from the core's guard.
 
-pub(crate) mod access;
-mod admission;
 mod calls;
-mod catalog_body;
-mod config_store;
-mod control;
-mod credentials;
-mod cut_offs;
 mod grpc_client;
-mod history;
-mod http_error;
-mod leases;
-mod logins;
 mod outlets;
-mod overrides;
-mod permit;
-mod recent_names;
-mod service_lists;
-mod shared_scans;
-mod stored;
-mod stored_requests;
-mod transfers;
 mod watcher;
 
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_base::config_store::feed::ConfigStoreFeed;
-use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::messages::PollMessage;
 use rollcall_cluster::admission::connections::Admission;
-use rollcall_core::access::{EstablishedKeys, Guard, KeyChange};
-use rollcall_core::limits;
-use rollcall_core::session::WriteEpoch;
+use rollcall_core::access::Caller;
+use rollcall_core::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::session::queries::TransportInfo;
-use rollcall_core::virtual_connections::{TableEffect, TableOptions, VirtualConnections};
+use rollcall_core::virtual_connections::{
+    CallResult, Reply, TableEffect, TableOptions, VirtualConnections,
+};
 use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::WakeHandle;
-use rollcall_io::log_limit::LogLimiter;
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::closing::SocketEndedBy;
-use rollcall_protocol::model::names::{ConnectId, CoreId, Interner, Name};
+use rollcall_protocol::model::names::{ConnectId, CoreId, Interner};
+use rollcall_protocol::model::traffic::ClientTraffic;
 use rollcall_protocol::nacos::datagram::DatagramEncoder;
-use rollcall_protocol::nacos::{Visibility, response};
-use rollcall_protocol::support::tables::Seed;
-use rollcall_protocol::support::transfer_memory::TransferMemory;
-use slab::Slab;
+use rollcall_protocol::nacos::push_order::PushKind;
+use rollcall_protocol::nacos::{response, service_info};
+use rollcall_protocol::refusal::Refusal;
 
-use crate::permissions::SharedGuard;
-use calls::Waiter;
-use config_store::ServedConfigs;
-use control::ControlClient;
-use service_lists::ServiceScans;
+use crate::auth::ClientAuth;
+use calls::{PendingCall, WaitingCalls};
 
-pub(crate) use admission::HttpWork;
-pub use admission::{HeldCall, HeldRequest, SharedAdmission};
 pub(crate) use calls::Call;
-pub(crate) use catalog_body::catalog_response;
-pub(crate) use config_store::{
-    CloneItem, CloneRequest, ImportFailure, ImportOutcome, ImportUpload,
-};
 pub(crate) use grpc_client::{GrpcCall, GrpcClient, GrpcStream, ResponseKind};
-pub(crate) use http_error::HttpError;
 pub(crate) use outlets::{Endpoints, ListSink, Outlet, Outlets};
 pub(crate) use rollcall_core::virtual_connections::ListUpdate;
-pub use stored::StoredInstances;
-pub(crate) use transfers::{off_core, off_core_if_large};
 pub(crate) use watcher::ListWatcher;
 
 pub(crate) type Table = VirtualConnections<Outlets>;
 
-/// What a gateway is created with.
-pub(crate) struct GatewayOptions {
-    pub(crate) config_feed: Arc<ConfigStoreFeed>,
-    pub(crate) transfer_memory: Arc<TransferMemory>,
-    pub(crate) writes: Option<Arc<WriteEpoch>>,
-    /// The zone of publishers whose protocol has no zones.
-    pub(crate) zone: Name,
-    /// Which publishers are visible across protocols.
-    pub(crate) visibility: Visibility,
-    /// The policy of the admin ports, which also decides who is an operator here.
-    pub(crate) access: AccessPolicy,
-    /// The connection limits, shared with the Bolt listeners.
-    pub(crate) admission: Arc<Admission>,
-    pub(crate) requests: SharedAdmission,
-}
-
 /// The gateway of one core.
-pub struct Gateway {
+pub(crate) struct Gateway {
     pub(crate) core: CoreId,
     /// Wakes the worker when there is something to handle.
     pub(crate) wake_handle: WakeHandle,
-    pub(crate) admission: Arc<Admission>,
-    pub(crate) transfer_memory: Arc<TransferMemory>,
-    /// Decides when the requests of all protocols start.
-    pub requests: SharedAdmission,
+    pub(crate) auth: Rc<ClientAuth>,
     pub(crate) names: RefCell<Interner>,
     pub(crate) datagrams: RefCell<DatagramEncoder>,
-    /// Sends requests to the control executor.
-    pub control: ControlClient,
-    visibility: Visibility,
-    pub(crate) access: AccessPolicy,
-    guard: SharedGuard,
-    established: RefCell<EstablishedKeys>,
-    /// Counts the changes of the access keys.
-    keys_version: Cell<u64>,
+    pub(crate) calls: WaitingCalls,
     table: RefCell<Table>,
     /// The table's next timeout.
     due_at: Cell<Option<Instant>>,
@@ -118,61 +58,33 @@ pub struct Gateway {
     needs_turn: Cell<bool>,
     /// Effects are being carried out further up the stack.
     is_performing: Cell<bool>,
-    /// The calls that tasks await, by ticket.
-    waiters: RefCell<Slab<Waiter>>,
     poll_messages: RefCell<Vec<(CoreId, Box<PollMessage>)>>,
-    configs: ServedConfigs,
-    service_scans: ServiceScans,
-    /// The number of malformed or refused requests.
-    refused_count: Cell<u64>,
-    stored_log: LogLimiter,
 }
 
 impl Gateway {
     pub(crate) fn new(
-        core: CoreId,
         wake_handle: WakeHandle,
-        seed: Seed,
-        options: GatewayOptions,
+        auth: Rc<ClientAuth>,
+        admission: Arc<Admission>,
+        options: TableOptions,
     ) -> Self {
-        let GatewayOptions {
-            config_feed,
-            transfer_memory,
-            writes,
-            zone,
-            visibility,
-            access,
-            admission,
-            requests,
-        } = options;
-        let (guard, outlets) =
-            (Guard::new(access.empty_keys()), Outlets::new(Arc::clone(&admission), seed));
-        let memory = Arc::clone(transfer_memory.budget());
-        let options = TableOptions { core, seed, zone, visibility, guard: guard.clone(), memory };
+        let TableOptions { core, seed, .. } = options;
         Self {
             core,
-            control: ControlClient::new(core, wake_handle.clone()),
             wake_handle,
-            admission,
-            requests,
-            transfer_memory,
+            auth,
             names: RefCell::new(Interner::new(seed)),
-            visibility,
-            guard: Rc::new(RefCell::new(guard)),
-            access,
-            established: RefCell::default(),
             datagrams: RefCell::default(),
-            keys_version: Cell::default(),
-            table: RefCell::new(Table::new(CoreClock::now(), outlets, options)),
+            calls: WaitingCalls::default(),
+            table: RefCell::new(Table::new(
+                CoreClock::now(),
+                Outlets::new(admission, seed),
+                options,
+            )),
             due_at: Cell::default(),
             needs_turn: Cell::default(),
             is_performing: Cell::default(),
-            waiters: RefCell::default(),
             poll_messages: RefCell::default(),
-            configs: ServedConfigs::new(config_feed),
-            service_scans: ServiceScans::new(writes),
-            refused_count: Cell::default(),
-            stored_log: LogLimiter::new(limits::PROBE_LOG_LINES_MAX, limits::REFUSAL_LOG_INTERVAL),
         }
     }
 
@@ -195,6 +107,30 @@ impl Gateway {
         let result = input(&mut self.table.borrow_mut());
         self.perform_effects();
         result
+    }
+
+    /// Starts a call at once, and returns its response.
+    pub(crate) fn call(&self, start: impl FnOnce(&mut Table, Call)) -> PendingCall<'_> {
+        let pending = self.calls.expect_response();
+        self.update(|table| start(table, Call::Task(pending.ticket)));
+        pending
+    }
+
+    /// Authorizes a request, and has the home of its lease carry it out.
+    pub(crate) async fn lease(
+        &self,
+        caller: &Caller,
+        request: LeaseRequest,
+    ) -> Result<LeaseReply, Refusal> {
+        match self.call(|table, call| table.lease(caller, request, call)).await? {
+            Reply::Lease(reply) => Ok(reply),
+            Reply::Done | Reply::List(_) | Reply::Redated(..) => Ok(LeaseReply::Unknown),
+        }
+    }
+
+    /// Refuses a repeated request while clients are asked to move.
+    pub(crate) fn refuse_if_moving(&self) -> Result<(), Refusal> {
+        self.update(|table| table.refuse_if_moving())
     }
 
     fn perform_effects(&self) {
@@ -234,14 +170,77 @@ impl Gateway {
         }
     }
 
-    fn request_turn(&self) {
+    pub(crate) fn respond(&self, call: Call, result: CallResult) {
+        match call {
+            Call::Grpc(call) => call.respond(self, result),
+            Call::Task(ticket) => self.calls.answer(ticket, result),
+            Call::Forwarded(core, ticket) => {
+                let list = result.map(Reply::into_list);
+                self.send_poll_message(core, PollMessage::Response { list, ticket });
+            }
+            Call::Ignored => {}
+        }
+    }
+
+    fn push(&self, id: ConnectId, list: ListUpdate) {
+        let (outlet, number) = (self.table.borrow().host.by_id.get(&id).cloned(), list.number);
+        let is_acknowledged = match outlet {
+            Some(Outlet::Grpc(client)) => {
+                let sdk = client.sdk.get();
+                let message = match list.ref_time {
+                    None => response::notify(number, list.json, sdk),
+                    Some(time) => response::notify_redated(number, list.json, time, sdk),
+                };
+                client.push_order.borrow_mut().on_push(PushKind::List, number.into());
+                return client.outbox.send(message, Some(number));
+            }
+            Some(Outlet::Udp { socket, .. }) => {
+                let message = self
+                    .datagrams
+                    .borrow_mut()
+                    .encode(number, &service_info::standalone(&list.json));
+                if let Some(message) = message.filter(|it| socket.send(it).is_ok()) {
+                    let traffic = ClientTraffic::sent(message.len());
+                    self.table.borrow_mut().count_traffic(id, traffic);
+                    return self.table.borrow_mut().on_sent(id, number);
+                }
+                // The client polls again soon.
+                true
+            }
+            Some(Outlet::Sink(sink)) => sink.on_list(list),
+            None => true,
+        };
+        if is_acknowledged {
+            self.table.borrow_mut().acknowledge(id, number);
+        }
+    }
+
+    fn on_ended(&self, id: ConnectId) {
+        let outlet = self.table.borrow_mut().host.by_id.remove(&id);
+        if let Some(Outlet::Sink(sink)) = outlet {
+            sink.on_closed();
+        }
+    }
+
+    pub(crate) fn send_poll_message(&self, core: CoreId, message: PollMessage) {
+        // Bounded by the forwarded polls of all cores.
+        self.poll_messages.borrow_mut().push((core, Box::new(message)));
+        self.request_turn();
+    }
+
+    /// Takes the messages that the worker must send to other cores.
+    pub(crate) fn take_poll_messages(&self) -> Vec<(CoreId, Box<PollMessage>)> {
+        self.poll_messages.take()
+    }
+
+    pub(crate) fn request_turn(&self) {
         self.needs_turn.set(true);
         self.wake_handle.wake_if_asleep();
     }
 
     /// Whether nothing is queued for the worker.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.needs_turn.get() && self.control.is_idle()
+        !self.needs_turn.get()
     }
 
     /// Records that the worker has taken the outgoing messages, and is about to take the table's events.
@@ -249,24 +248,17 @@ impl Gateway {
         self.needs_turn.set(false);
     }
 
-    /// Checks further requests against these keys, and reviews the logins of the open connections.
-    pub(crate) fn set_keys(&self, guard: &Guard) {
-        let before = self.guard.replace(guard.clone());
-        self.keys_version.update(|version| version + 1);
-        self.review_logins(&KeyChange { before, after: guard.clone() });
-    }
-
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         self.due_at.get()
     }
 
     /// Closes a connection, if it is still open.
-    pub fn close(&self, id: ConnectId, ended_by: SocketEndedBy) {
+    pub(crate) fn close(&self, id: ConnectId, ended_by: SocketEndedBy) {
         self.update(|table| table.close(id, ended_by));
     }
 
     /// The details of a connection that the session does not track, for admin queries.
-    pub fn connection_details(&self, id: ConnectId) -> TransportInfo {
+    pub(crate) fn connection_details(&self, id: ConnectId) -> TransportInfo {
         let (now, client) = (CoreClock::now(), self.grpc_client(id));
         let idle = self.table().active_at(id).map(|at| now.monotonic.since(at));
         TransportInfo {
@@ -275,10 +267,5 @@ impl Gateway {
             protocol: self.table().protocol_of(id),
             traffic: self.table().traffic_of(id).unwrap_or_default(),
         }
-    }
-
-    /// The number of malformed or refused requests.
-    pub fn refused(&self) -> u64 {
-        self.refused_count.get()
     }
 }

@@ -36,6 +36,7 @@ use hyper::header::{
 };
 use hyper::{Method, StatusCode};
 use rollcall_base::config::redaction::redact_echo;
+use rollcall_base::http::instances::instances_response;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::{history, reply};
 use rollcall_base::messages::catalog::CatalogQuery;
@@ -50,7 +51,10 @@ use rollcall_protocol::nacos::tools::ToolApi;
 use rollcall_protocol::refusal::RefusalKind;
 use serde_json::json;
 
-use crate::gateway::{Gateway, HttpError, HttpWork, catalog_response};
+use crate::admission::HttpWork;
+use crate::cluster_queries::catalog_response;
+use crate::http_error::HttpError;
+use crate::shared::SharedParts;
 use lists::ListResponder;
 use query::V1Query;
 use routes::V1Route;
@@ -119,13 +123,13 @@ impl V1Call {
 
 /// The `/v1` API of one core.
 pub(crate) struct HttpApi {
-    gateway: Rc<Gateway>,
+    shared: SharedParts,
     lists: ListResponder,
 }
 
 impl HttpApi {
-    pub(super) fn new(gateway: Rc<Gateway>) -> Self {
-        Self { lists: ListResponder::new(Rc::clone(&gateway)), gateway }
+    pub(super) fn new(shared: SharedParts) -> Self {
+        Self { lists: ListResponder::new(Rc::clone(&shared.gateway)), shared }
     }
 
     /// Examines a head whose method the path allows. It holds all parameters and credentials, so a
@@ -134,9 +138,9 @@ impl HttpApi {
         let route = V1Route::parse(head.uri.path())?;
         let query = V1Query::parse(head.uri.query())?;
         let credentials = query.credentials();
-        let caller = self.gateway.authenticate_http(Protocol::V1, head, peer, &credentials)?;
+        let caller = self.shared.auth.authenticate_http(Protocol::V1, head, peer, &credentials)?;
         let is_unused = caller.principal.is_none()
-            && !self.gateway.guard().borrow().is_open()
+            && !self.shared.auth.guard.borrow().is_open()
             && (head.headers.contains_key(AUTHORIZATION) || query.has_credentials());
         let unused_credential = is_unused.then_some(match caller.is_operator {
             true => UnusedCredential::AdminToken,
@@ -159,14 +163,15 @@ impl HttpApi {
         call: &V1Call,
         request: &HttpRequest,
     ) -> Result<HttpResponse, HttpError> {
-        let (gateway, caller, query) = (&self.gateway, &call.caller, &call.query);
+        let SharedParts { gateway, auth, instances, queries, .. } = &self.shared;
+        let (caller, query) = (&call.caller, &call.query);
         let id = |name| query.service_id(gateway, name);
         let subscribe = |name| self.authorize(call, Permission::Subscribe, name);
         match (&call.route, request.head.method.as_str()) {
             (V1Route::OpenApi, _) => Ok(reply::typed(reply::JSON, OPENAPI_JSON)),
             (V1Route::Catalog, _) => {
-                gateway.authorize_listing(caller)?;
-                let listing = gateway.ask_catalog(caller, ToolApi::V1, CatalogQuery::Published);
+                auth.authorize_listing(caller)?;
+                let listing = queries.ask_catalog(caller, ToolApi::V1, CatalogQuery::Published);
                 Ok(catalog_response(listing.await.map_err(|it| it.refusal)?, ["", ""]).await)
             }
             (V1Route::Services, _) => {
@@ -176,7 +181,7 @@ impl HttpApi {
                     group: group.to_owned(),
                     name: String::new(),
                 };
-                let (_, names) = gateway.list_services(caller, &group, usize::MAX).await?;
+                let (_, names) = queries.list_services(caller, &group, usize::MAX).await?;
                 Ok(reply::json(&names))
             }
             (V1Route::Service(name), _) => self.lists.get(&subscribe(name)?, query, request).await,
@@ -187,21 +192,23 @@ impl HttpApi {
             (V1Route::Provider(name, provider), _) => {
                 leases::end(gateway, caller, id(name)?, provider).await
             }
-            (V1Route::Instances(name), _) => overrides::instances(gateway, &subscribe(name)?).await,
+            (V1Route::Instances(name), _) => {
+                Ok(instances_response(&instances.instances_of(&subscribe(name)?, None).await?))
+            }
             (V1Route::History(name), _) => {
                 let grant = subscribe(name)?;
                 let params = Params::from_query(request.head.uri.query());
                 let filter = history::parse_filter(&params, Clock::now().wall_ms);
                 let filter = filter.map_err(|why| bad_request(why.to_string()))?;
-                let json = gateway.history_of(&grant, filter).await?;
+                let json = queries.history_of(&grant, filter).await?;
                 Ok(reply::typed(reply::JSON, json))
             }
             (V1Route::Override(name, address), "GET") => {
-                overrides::read(gateway, &subscribe(name)?, address).await
+                overrides::read(instances, &subscribe(name)?, address).await
             }
             (V1Route::Override(name, address), method) => {
                 let change = overrides::requested_change(method, &request.body)?;
-                gateway.change_override(caller, &id(name)?, address.clone(), change).await?;
+                instances.change_override(caller, &id(name)?, address.clone(), change).await?;
                 Ok(success())
             }
         }
@@ -213,9 +220,9 @@ impl HttpApi {
         permission: Permission,
         name: &str,
     ) -> Result<Grant, HttpError> {
-        let service = call.query.service_id(&self.gateway, name)?;
+        let service = call.query.service_id(&self.shared.gateway, name)?;
         let is_unmatched = call.unused_credential == Some(UnusedCredential::Unmatched);
-        match self.gateway.authorize(&call.caller, permission, &service) {
+        match self.shared.auth.authorize(&call.caller, permission, &service) {
             Err(refusal) if is_unmatched && refusal.kind == RefusalKind::Denied => {
                 Err(HttpError(StatusCode::FORBIDDEN, UNMATCHED_CREDENTIALS.to_owned()))
             }

@@ -29,9 +29,12 @@ use rollcall_protocol::http::ParameterError;
 use rollcall_protocol::nacos::{ContextPath, Form, context_path};
 use rollcall_protocol::support::transfer_memory::TransferMemory;
 
-use super::gateway::{Gateway, HttpError, off_core};
+use super::admission::await_turn;
 use super::http::{self, HttpApi, V1Call};
+use super::http_error::HttpError;
 use super::nacos::{self, Nacos, NacosOperation};
+use super::shared::SharedParts;
+use super::transfers::off_core;
 
 impl From<ParameterError> for HttpError {
     fn from(error: ParameterError) -> Self {
@@ -53,7 +56,7 @@ pub struct HttpSources {
 /// The request router of the port.
 #[derive(Clone)]
 pub(super) struct HttpPort {
-    pub(super) gateway: Rc<Gateway>,
+    pub(super) shared: SharedParts,
     pub(super) nacos: Rc<Nacos>,
     pub(super) http: Rc<HttpApi>,
     pub(super) admin_port: u16,
@@ -154,7 +157,7 @@ impl HttpPort {
         let is_tls = head.extensions.get::<OverTls>().is_some();
         let is_browser =
             if self.is_handoff { is_from_browser(&head.headers) } else { may_be_from_page(head) };
-        self.gateway.admit_http(target.protocol(), head, peer, is_tls, is_browser)?;
+        self.shared.auth.admit_http(target.protocol(), head, peer, is_tls, is_browser)?;
         if let Some(allowed) = allowed
             && !allowed.split(", ").any(|it| it == head.method.as_str())
         {
@@ -178,11 +181,12 @@ impl HttpPort {
         let form = parse_form(request).await?;
         let selected = operation.credentials(&form);
         let credentials = selected.as_deref().unwrap_or(&form);
-        if let Some(preparation) = self.gateway.prepare_http(head, request.peer, credentials) {
+        let auth = &self.shared.auth;
+        if let Some(preparation) = auth.prepare_http(head, request.peer, credentials) {
             preparation.await;
         }
         let caller =
-            self.gateway.authenticate_http(Protocol::NacosHttp, head, request.peer, credentials)?;
+            auth.authenticate_http(Protocol::NacosHttp, head, request.peer, credentials)?;
         let response = self.nacos.on_http_request(&caller, operation, &form, request);
         Ok(response.await)
     }
@@ -190,7 +194,7 @@ impl HttpPort {
     /// Records a refusal, and renders it in the format of the request's API.
     fn refuse(&self, head: &RequestHead, peer: SocketAddr, error: HttpError) -> HttpResponse {
         let target = self.target(head);
-        self.gateway.refuse_http(target.protocol(), peer, &error);
+        self.shared.auth.refuse_http(target.protocol(), peer, &error);
         match target {
             Target::V1 => http::error_response(error),
             Target::StartPage => nacos::error_response(context_path::STANDARD, error),
@@ -205,13 +209,13 @@ impl HttpPort {
             Destination::Nacos(it) => (Protocol::NacosHttp, nacos::error_response(&it.path, error)),
             _ => (Protocol::V1, http::error_response(error)),
         };
-        self.gateway.count_shed(protocol);
+        self.shared.auth.count_shed(protocol);
         response
     }
 
     fn record(&self, protocol: Protocol, peer: SocketAddr, refusal: &HttpRefusal) {
         let error = HttpError(refusal.status, refusal.message.clone());
-        self.gateway.refuse_http(protocol, peer, &error);
+        self.shared.auth.refuse_http(protocol, peer, &error);
     }
 
     /// Redirects to the admin port, which checks the permissions for admin requests. It reads no
@@ -229,7 +233,7 @@ impl HttpService for HttpPort {
 
     fn prepare(&self, head: &RequestHead, peer: SocketAddr) -> Option<Preparation> {
         let may_have_password = || {
-            self.gateway.has_passwords()
+            self.shared.auth.has_passwords()
                 || head.headers.contains_key(hyper::header::AUTHORIZATION)
                 || head.uri.query().is_some_and(|it| it.contains("password"))
         };
@@ -237,7 +241,7 @@ impl HttpService for HttpPort {
             return None;
         }
         let form = Form::of_request(head.uri.query(), None, &[]).ok()?;
-        self.gateway.prepare_http(head, peer, &form)
+        self.shared.auth.prepare_http(head, peer, &form)
     }
 
     fn admit(
@@ -276,7 +280,7 @@ impl HttpService for HttpPort {
     }
 
     fn transfer_memory(&self) -> Option<&Arc<TransferMemory>> {
-        Some(&self.gateway.transfer_memory)
+        Some(&self.shared.configs.transfer_memory)
     }
 
     fn takes_long_query(&self, head: &RequestHead) -> bool {
@@ -293,7 +297,8 @@ impl HttpService for HttpPort {
             Destination::Nacos(operation) => operation.work(request)?,
             Destination::AdminPort(_) | Destination::StartPage => return None,
         };
-        let started = self.gateway.await_turn(request, work)?;
+        let started =
+            await_turn(&self.shared.requests, &self.shared.gateway.wake_handle, request, work)?;
         Some(Box::pin(async move { started.await.map_err(|_| Box::new(self.shed(destination))) }))
     }
 
@@ -309,7 +314,7 @@ impl HttpService for HttpPort {
             Destination::Nacos(operation) => self.call_nacos(operation, &request).await,
             Destination::AdminPort(path) => Ok(self.redirect_to_admin(path, &request)),
             Destination::StartPage => {
-                Ok(Box::pin(start_page::respond(&self.gateway, &request, self.admin_port)).await)
+                Ok(Box::pin(start_page::respond(&self.shared, &request, self.admin_port)).await)
             }
         };
         let mut response = result.unwrap_or_else(|it| self.refuse(&request.head, request.peer, it));

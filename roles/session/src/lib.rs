@@ -5,14 +5,25 @@
 //! It may use the `core` crates, `rollcall-io` and `rollcall-base`.
 #![forbid(unsafe_code)]
 
+pub mod admission;
 pub mod apis;
+pub mod auth;
 pub mod bolt;
+mod cluster_queries;
+mod config_store;
 pub mod connections;
+mod control;
 pub mod dns;
 pub mod federation;
-pub mod gateway;
+mod gateway;
 mod http;
+mod http_error;
 mod http_port;
+mod instances;
+mod logins;
 mod nacos;
 pub mod permissions;
+mod probes;
+pub mod shared;
+mod transfers;
 pub mod worker;

@@ -1,4 +1,4 @@
-//! The Nacos front end of one core: maps the gRPC and HTTP APIs onto the gateway.
+//! The Nacos front end of one core: maps the gRPC and HTTP APIs onto the [`SharedParts`].
 //!
 //! `Nacos` owns the gRPC connections, and routes each request to the handler of its API: `naming`,
 //! `config_store` or `tools`.
@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Clients that use HTTP hold no connection, and any core may get any of their requests. Their
-//! instances are leases or stored instances of the gateway.
+//! instances are leases or persistent instances.
 
 mod admission;
 mod config_store;
@@ -55,6 +55,7 @@ use rollcall_protocol::nacos::sdk::Sdk;
 use rollcall_protocol::refusal::Refusal;
 
 use crate::gateway::{Gateway, GrpcClient};
+use crate::shared::SharedParts;
 use config_store::ConfigStoreHandler;
 use naming::NamingHandler;
 use tools::ToolHandler;
@@ -67,6 +68,7 @@ pub(crate) use router::allowed_methods;
 /// The Nacos clients of one core.
 pub struct Nacos {
     gateway: Rc<Gateway>,
+    shared: SharedParts,
     /// The client addresses whose requests are logged.
     traced_clients: Arc<[IpAddr]>,
     /// `[nacos] check_names`.
@@ -82,16 +84,17 @@ pub struct Nacos {
 
 impl Nacos {
     pub(crate) fn new(
-        gateway: Rc<Gateway>,
+        shared: SharedParts,
         traced_clients: Arc<[IpAddr]>,
         configured_check: Option<bool>,
         compresses_pushes: bool,
     ) -> Self {
         Self {
-            naming: NamingHandler::new(Rc::clone(&gateway)),
-            config_store: ConfigStoreHandler::new(Rc::clone(&gateway)),
-            tools: ToolHandler::new(Rc::clone(&gateway)),
-            gateway,
+            naming: NamingHandler::new(shared.clone()),
+            config_store: ConfigStoreHandler::new(&shared),
+            tools: ToolHandler::new(shared.clone()),
+            gateway: Rc::clone(&shared.gateway),
+            shared,
             traced_clients,
             configured_check,
             compresses_pushes,
@@ -117,13 +120,13 @@ impl Nacos {
         transport: TransportKind,
         settings: NetOptions,
     ) -> std::io::Result<()> {
-        let Gateway { core, wake_handle, admission, .. } = &*self.gateway;
+        let SharedParts { gateway, admission, .. } = &self.shared;
         let server = GrpcServer::new(
-            *core,
+            gateway.core,
             listeners,
             transport,
             settings,
-            wake_handle,
+            &gateway.wake_handle,
             Arc::clone(admission),
             Rc::clone(self),
         )?;
@@ -216,7 +219,7 @@ impl Nacos {
         self.naming.forget_ended_pollers();
         self.gateway.close_stalled();
         // A saturated core has no time to encode the same entries again. The cache has its own size limit.
-        if !self.gateway.requests.borrow().has_waiting() {
+        if !self.shared.requests.borrow().has_waiting() {
             self.config_store.clear_query_cache();
         }
         self.gateway.datagrams.take();
@@ -235,7 +238,9 @@ impl Nacos {
             (PushKind::List, Ok(number)) => {
                 self.gateway.update_untimed(|table| table.on_acknowledged(id, number, is_accepted))
             }
-            (PushKind::Config, _) if is_accepted => self.gateway.on_config_acknowledged(id, number),
+            (PushKind::Config, _) if is_accepted => {
+                self.shared.configs.on_config_acknowledged(id, number)
+            }
             _ => {}
         }
     }
@@ -262,7 +267,7 @@ impl grpc::GrpcService for Nacos {
     }
 
     fn on_certificate(&self, connection: &GrpcClient, certificate: &PeerCertificate) {
-        self.gateway.on_certificate(connection, certificate);
+        self.shared.logins.on_certificate(connection, certificate);
     }
 
     fn on_request(self: &Rc<Self>, connection: &Rc<GrpcClient>, call: u32, message: Cow<'_, [u8]>) {
@@ -297,7 +302,7 @@ impl grpc::GrpcService for Nacos {
                     connection: Some(self.gateway.table().name_of(connection.id()).into()),
                 };
                 connection.client_info.replace(client_info);
-                self.gateway.set_gray_client(
+                self.shared.configs.set_gray_client(
                     connection,
                     GrayClient::new(connection.peer.ip(), &client_ip, &gray_tag),
                 );
@@ -334,7 +339,7 @@ impl grpc::GrpcService for Nacos {
     }
 
     fn on_refused(&self, connection: &GrpcClient, refusal: &Refusal) {
-        self.gateway.refuse(Protocol::NacosGrpc, connection.peer, refusal);
+        self.shared.auth.refuse(Protocol::NacosGrpc, connection.peer, refusal);
     }
 
     fn sent(&self, connection: &GrpcClient, number: u32) {
@@ -342,13 +347,13 @@ impl grpc::GrpcService for Nacos {
     }
 
     fn on_writable(&self, connection: &GrpcClient) {
-        self.gateway.resume_config_notifications(connection);
+        self.shared.configs.resume_config_notifications(connection);
         self.gateway.update_untimed(|table| table.on_writable(connection.id()));
     }
 
     fn closed(self: &Rc<Self>, connection: &GrpcClient, ended_by: SocketEndedBy) {
         self.end_held_calls(connection);
-        self.gateway.close_config_listener(connection.id());
+        self.shared.configs.close_config_listener(connection.id());
         self.gateway.update(|table| table.on_closed(connection.id(), ended_by));
     }
 }

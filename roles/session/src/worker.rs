@@ -30,11 +30,11 @@ use rollcall_io::tls::ClientRevocations;
 use rollcall_protocol::machine::{Instant, Now, earliest};
 use rollcall_protocol::model::names::CoreId;
 
+use crate::admission::HeldRequest;
 use crate::apis::ClientApis;
 use crate::bolt::{Bolt, ClientHandler};
 use crate::dns::Dns;
 use crate::federation::Federation;
-use crate::gateway::HeldRequest;
 
 pub use links::CoreLinks;
 
@@ -52,7 +52,7 @@ pub struct Worker {
 pub struct Frontends {
     /// The Bolt connections.
     pub bolt: Net<Bolt>,
-    /// The Nacos and `/v1` APIs, and the gateway that they share with DNS.
+    /// The Nacos and `/v1` APIs, and the parts that they share with DNS.
     pub apis: Rc<ClientApis>,
     /// `None` while DNS is not served.
     pub dns: Option<Rc<Dns>>,
@@ -245,7 +245,7 @@ impl CoreIo {
         }
         // One timer is enough for the core's deadline.
         let Frontends { bolt, apis, .. } = &mut self.frontends;
-        !apis.stored.has_events()
+        !apis.probes.has_events()
             && bolt.prepare_sleep(now, deadline)
             && apis.nacos.prepare_sleep(now, None)
     }

@@ -8,7 +8,7 @@ use rollcall_protocol::refusal::RefusalKind;
 use rollcall_protocol::sofa::{self, register_response};
 
 use super::{Bolt, ClientHandler};
-use crate::gateway::HeldRequest;
+use crate::admission::HeldRequest;
 
 /// Where the bytes of a request are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

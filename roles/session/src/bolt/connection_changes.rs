@@ -1,4 +1,4 @@
-//! Counts and reports the connections of the gateway together with those of Bolt.
+//! Counts and reports the virtual connections together with those of Bolt.
 
 use rollcall_core::virtual_connections::ConnectionChange;
 

@@ -3,10 +3,11 @@
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use rollcall_base::config::redaction::redact_echo;
 use rollcall_cluster::admission::connections::AppPermit;
-use rollcall_core::access::{ConnectionIdentity, Protocol};
+use rollcall_core::access::{ConnectionIdentity, Credential, Guard, Principal, Protocol};
 use rollcall_core::limits;
 use rollcall_core::query::ClientInfo;
 use rollcall_core::sdk_answers;
@@ -24,7 +25,6 @@ use rollcall_protocol::nacos::sdk::Sdk;
 use rollcall_protocol::nacos::{InstanceFilter, service_info, unsupported};
 use rollcall_protocol::refusal::Refusal;
 
-use super::logins::ConnectionLogin;
 use super::{Gateway, Outlet};
 
 /// A Nacos gRPC client.
@@ -38,9 +38,9 @@ pub struct GrpcClient {
     pub(crate) outbox: Rc<GrpcSendQueue>,
     pub(crate) push_order: RefCell<PushOrder>,
     /// The keys and the certificate that it has authenticated with.
-    pub(super) identity: RefCell<ConnectionIdentity>,
-    pub(super) login: RefCell<ConnectionLogin>,
-    pub(super) has_operator_certificate: Cell<bool>,
+    pub(crate) identity: RefCell<ConnectionIdentity>,
+    pub(crate) login: RefCell<ConnectionLogin>,
+    pub(crate) has_operator_certificate: Cell<bool>,
     /// The version and labels that it has announced.
     pub(crate) client_info: RefCell<ClientInfo>,
     pub(crate) sdk: Cell<Sdk>,
@@ -50,6 +50,18 @@ pub struct GrpcClient {
     pub(crate) app_permit: RefCell<Option<AppPermit>>,
     /// Whether a call has been refused for lack of a setup.
     pub(crate) is_told_to_reconnect: Cell<bool>,
+}
+
+/// What a gRPC connection has last presented. An idle client sends no credentials, so its token is
+/// checked again whenever the keys change.
+#[derive(Default)]
+pub(crate) struct ConnectionLogin {
+    /// The token, and when it arrived in Unix milliseconds.
+    pub(crate) token: Option<(Box<str>, u64)>,
+    /// The key of a provisional login.
+    pub(crate) provisional: Option<Arc<Principal>>,
+    /// Counts the changes, because each one visits all registrations of the connection.
+    pub(crate) change_count: usize,
 }
 
 /// The stream of a unary call that has no response yet.
@@ -78,6 +90,43 @@ pub(crate) enum ResponseKind {
 impl GrpcClient {
     pub(crate) fn id(&self) -> ConnectId {
         self.id.get()
+    }
+}
+
+impl ConnectionLogin {
+    /// Whether the previous call has presented this credential.
+    pub(crate) fn is_last_token(&self, credential: Credential<'_>) -> bool {
+        let last = self.token.as_ref();
+        matches!(credential, Credential::Token(token) if last.is_some_and(|(it, _)| **it == *token))
+    }
+
+    /// The holder that the last token stands for, if `principal` has no key, or an earlier secret of that one.
+    pub(crate) fn gained_key(
+        &self,
+        guard: &Guard,
+        principal: Option<&Principal>,
+    ) -> Option<Principal> {
+        let key = principal.filter(|it| !it.is_certificate());
+        let is_newest = key.is_some_and(|it| guard.has_newest_secret(it));
+        let (token, at_ms) = self.token.as_ref().filter(|_| !is_newest)?;
+        // A token cannot be guessed, so this needs no throttle.
+        let holder = guard.verify(Credential::Token(token), *at_ms)?.principal?;
+        let is_gain = match guard.key_name(key) {
+            Some(name) => *name == *holder.name && guard.has_newest_secret(&holder),
+            None => !guard.has_ended(&holder),
+        };
+        is_gain.then_some(holder)
+    }
+
+    /// Whether the client may get further with its next token.
+    pub(crate) fn is_stale(&self, guard: &Guard, principal: Option<&Principal>) -> bool {
+        // A key with an imported hash may have the password of a provisional login.
+        let is_unmatched = |login: &Principal| {
+            guard.keys().find(&login.name).is_some() && guard.key_name(Some(login)).is_none()
+        };
+        self.token.is_some()
+            && guard.key_name(principal).is_none()
+            && self.provisional.as_deref().is_none_or(is_unmatched)
     }
 }
 
@@ -123,7 +172,7 @@ impl GrpcStream {
 
     /// Counts and logs a refusal, and sends it as this failure.
     pub(crate) fn fail(self, gateway: &Gateway, failure: Failure, refusal: &Refusal) {
-        gateway.refuse(Protocol::NacosGrpc, self.client.peer, refusal);
+        gateway.auth.refuse(Protocol::NacosGrpc, self.client.peer, refusal);
         let message = redact_echo(&refusal.message);
         let response = failure.encode(self.call_type, &self.request_id, &message);
         self.client.outbox.respond(self.number, response);
@@ -137,7 +186,7 @@ impl GrpcStream {
         };
         let message = redact_echo(&error.to_string());
         let response = unsupported::response(request_type, &self.request_id, &message);
-        gateway.refuse(Protocol::NacosGrpc, self.client.peer, &error.into());
+        gateway.auth.refuse(Protocol::NacosGrpc, self.client.peer, &error.into());
         self.client.outbox.respond(self.number, response);
     }
 }

@@ -1,4 +1,4 @@
-//! Where the lists of each gateway connection go: a gRPC stream, a UDP socket, or this process.
+//! Where the lists of each virtual connection go: a gRPC stream, a UDP socket, or this process.
 
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
@@ -10,13 +10,10 @@ use rollcall_core::virtual_connections::{ListUpdate, TableHost};
 use rollcall_io::http::{HttpRequest, ViaProxy};
 use rollcall_io::sockets::datagrams::ConnectedUdpSocket;
 use rollcall_protocol::model::names::ConnectId;
-use rollcall_protocol::model::traffic::ClientTraffic;
-use rollcall_protocol::nacos::push_order::PushKind;
-use rollcall_protocol::nacos::{response, service_info};
 use rollcall_protocol::support::tables::{Seed, SeededMap};
 
 use super::calls::Call;
-use super::{Gateway, GrpcClient};
+use super::grpc_client::GrpcClient;
 
 /// The two addresses of a client connection.
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +68,7 @@ pub(crate) enum Outlet {
 /// The outlets of the connections that have one.
 pub(crate) struct Outlets {
     admission: Arc<Admission>,
-    by_id: SeededMap<ConnectId, Outlet>,
+    pub(super) by_id: SeededMap<ConnectId, Outlet>,
 }
 
 impl Outlets {
@@ -90,7 +87,7 @@ impl Outlets {
         }
     }
 
-    pub(super) fn grpc_clients(&self) -> impl Iterator<Item = &Rc<GrpcClient>> {
+    pub(crate) fn grpc_clients(&self) -> impl Iterator<Item = &Rc<GrpcClient>> {
         self.by_id.keys().filter_map(|&id| self.grpc(id))
     }
 }
@@ -110,47 +107,5 @@ impl TableHost for Outlets {
 
     fn has_room_for_push(&self, id: ConnectId) -> bool {
         self.grpc(id).is_none_or(|it| it.outbox.has_room())
-    }
-}
-
-impl Gateway {
-    pub(super) fn push(&self, id: ConnectId, list: ListUpdate) {
-        let (outlet, number) = (self.table.borrow().host.by_id.get(&id).cloned(), list.number);
-        let is_acknowledged = match outlet {
-            Some(Outlet::Grpc(client)) => {
-                let sdk = client.sdk.get();
-                let message = match list.ref_time {
-                    None => response::notify(number, list.json, sdk),
-                    Some(time) => response::notify_redated(number, list.json, time, sdk),
-                };
-                client.push_order.borrow_mut().on_push(PushKind::List, number.into());
-                return client.outbox.send(message, Some(number));
-            }
-            Some(Outlet::Udp { socket, .. }) => {
-                let message = self
-                    .datagrams
-                    .borrow_mut()
-                    .encode(number, &service_info::standalone(&list.json));
-                if let Some(message) = message.filter(|it| socket.send(it).is_ok()) {
-                    let traffic = ClientTraffic::sent(message.len());
-                    self.table.borrow_mut().count_traffic(id, traffic);
-                    return self.table.borrow_mut().on_sent(id, number);
-                }
-                // The client polls again soon.
-                true
-            }
-            Some(Outlet::Sink(sink)) => sink.on_list(list),
-            None => true,
-        };
-        if is_acknowledged {
-            self.table.borrow_mut().acknowledge(id, number);
-        }
-    }
-
-    pub(super) fn on_ended(&self, id: ConnectId) {
-        let outlet = self.table.borrow_mut().host.by_id.remove(&id);
-        if let Some(Outlet::Sink(sink)) = outlet {
-            sink.on_closed();
-        }
     }
 }

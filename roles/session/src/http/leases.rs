@@ -11,7 +11,8 @@ use rollcall_protocol::model::names::DataInfoId;
 use serde_json::json;
 
 use super::{bad_request, not_found, success};
-use crate::gateway::{Gateway, HttpError};
+use crate::gateway::Gateway;
+use crate::http_error::HttpError;
 
 /// Registers a provider, or renews its lease. Its value is the body, or else its name.
 pub(super) async fn put(
@@ -28,7 +29,7 @@ pub(super) async fn put(
     let request = LeaseRequest::put_provider(service, provider, value, ttl);
     if let LeaseReply::Renewed { .. } = gateway.lease(caller, request).await? {
         gateway.refuse_if_moving()?;
-        gateway.refuse_if_cut_off()?;
+        gateway.table().refuse_if_cut_off()?;
     }
     Ok(reply::json(&json!({"success": true, "ttl": ttl.as_secs()})))
 }

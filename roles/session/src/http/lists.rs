@@ -23,7 +23,8 @@ use super::compression::{CompressionCache, ContentEncoding};
 use super::query::{V1Query, header_lines};
 use super::subscription::RequestSubscription;
 use super::unavailable;
-use crate::gateway::{Endpoints, Gateway, HttpError, ListUpdate};
+use crate::gateway::{Endpoints, Gateway, ListUpdate};
+use crate::http_error::HttpError;
 
 /// The content type of server-sent events.
 pub(super) const EVENT_STREAM: &str = "text/event-stream";
@@ -84,8 +85,7 @@ pub(super) struct ListResponder {
 
 impl ListResponder {
     pub(super) fn new(gateway: Rc<Gateway>) -> Self {
-        let caches = Rc::default();
-        Self { gateway, caches }
+        Self { gateway, caches: Rc::default() }
     }
 
     pub(super) async fn get(
@@ -129,7 +129,7 @@ impl ListResponder {
             let left = until.since(Clock::monotonic());
             let Some(next) = rt::timeout(left, subscription.next()).await.flatten() else {
                 // A change of keys may have ended the subscription.
-                self.gateway.authorize(grant.caller(), grant.permission(), grant.service())?;
+                self.gateway.auth.authorize(grant.caller(), grant.permission(), grant.service())?;
                 return Ok(not_modified(headers, &list));
             };
             list = next;

@@ -1,4 +1,4 @@
-//! Maps the instance and override routes of the `/v1` API onto the gateway.
+//! Maps the override routes of the `/v1` API onto [`ClientInstances`].
 
 use rollcall_base::http::instances::{instances_response, parse_override_change};
 use rollcall_core::access::Grant;
@@ -7,20 +7,16 @@ use rollcall_meta_core::overrides::OverrideChange;
 use rollcall_protocol::instance_text::InstanceAddress;
 
 use super::{bad_request, not_found};
-use crate::gateway::{Gateway, HttpError};
-
-/// Lists the instances of a service, including those that consumers do not receive.
-pub(super) async fn instances(gateway: &Gateway, grant: &Grant) -> Result<HttpResponse, HttpError> {
-    Ok(instances_response(&gateway.instances_of(grant, None).await?))
-}
+use crate::http_error::HttpError;
+use crate::instances::ClientInstances;
 
 /// Lists the instances at `address` that an override changes.
 pub(super) async fn read(
-    gateway: &Gateway,
+    source: &ClientInstances,
     grant: &Grant,
     address: &InstanceAddress,
 ) -> Result<HttpResponse, HttpError> {
-    let mut instances = gateway.instances_of(grant, Some(address.clone())).await?;
+    let mut instances = source.instances_of(grant, Some(address.clone())).await?;
     instances.retain(|it| it.is_overridden);
     if instances.is_empty() {
         return Err(not_found("no instance at this address has an override"));

@@ -11,7 +11,8 @@ use rollcall_protocol::http::{ParameterError, Parameters, entity_tags};
 use rollcall_protocol::model::names::{DEFAULT_GROUP, DataInfoId};
 use rollcall_protocol::nacos::Form;
 
-use crate::gateway::{Gateway, HttpError};
+use crate::gateway::Gateway;
+use crate::http_error::HttpError;
 
 /// The TTL if the request names none.
 const TTL_DEFAULT_S: u64 = 30;
@@ -38,7 +39,7 @@ impl V1Query {
         Ok(query)
     }
 
-    /// The parameters in which the gateway looks for a token or a password.
+    /// The parameters that may hold a token or a password.
     pub(super) fn credentials(&self) -> Form {
         Form::new(self.0.pairs())
     }

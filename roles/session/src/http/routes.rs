@@ -6,7 +6,7 @@ use rollcall_protocol::http::parameters::decode_segment;
 use rollcall_protocol::instance_text::InstanceAddress;
 
 use super::{bad_request, not_found};
-use crate::gateway::HttpError;
+use crate::http_error::HttpError;
 
 /// The resource that a path names. The first field is the name of a service.
 #[derive(Debug, PartialEq, Eq)]

@@ -12,7 +12,8 @@ use rollcall_io::http::Sink;
 use rollcall_protocol::model::traffic::ClientTraffic;
 
 use super::unavailable;
-use crate::gateway::{Endpoints, Gateway, HttpError, ListSink, ListUpdate, ListWatcher};
+use crate::gateway::{Endpoints, Gateway, ListSink, ListUpdate, ListWatcher};
+use crate::http_error::HttpError;
 
 /// Holds the newest list until the response takes it.
 #[derive(Default)]

@@ -8,12 +8,12 @@ use std::net::SocketAddr;
 use hyper::StatusCode;
 use hyper::header::{CACHE_CONTROL, HOST, HeaderValue};
 use hyper::http::uri::Authority;
+use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply;
-use rollcall_base::messages::control::CheckReadiness;
 use rollcall_io::http::{HttpRequest, HttpResponse};
 use rollcall_protocol::nacos::context_path;
 
-use crate::gateway::Gateway;
+use crate::shared::SharedParts;
 
 /// Whether the path of a Nacos route is that of this page.
 pub(super) fn is_at(route: &str) -> bool {
@@ -21,8 +21,8 @@ pub(super) fn is_at(route: &str) -> bool {
 }
 
 /// Renders the page. `port` is that of the console.
-pub(super) async fn respond(gateway: &Gateway, request: &HttpRequest, port: u16) -> HttpResponse {
-    let readiness = gateway.control.request(CheckReadiness).await;
+pub(super) async fn respond(parts: &SharedParts, request: &HttpRequest, port: u16) -> HttpResponse {
+    let readiness = parts.queries.readiness().await;
     // As for `/actuator/health`, an isolated node must not keep applications from starting.
     let (status, state) =
         if readiness.is_some_and(|it| it.unready_reason.is_none() || it.is_isolated) {
@@ -30,7 +30,7 @@ pub(super) async fn respond(gateway: &Gateway, request: &HttpRequest, port: u16)
         } else {
             (StatusCode::SERVICE_UNAVAILABLE, "This node is not ready.")
         };
-    let url = console_url(gateway, request, port);
+    let url = console_url(&parts.auth.policy, request, port);
     let page = format!(
         "<!DOCTYPE html>\n<html lang=\"en\">\n<meta name=\"viewport\" content=\"width=device-width\">\n\
          <title>Rollcall</title>\n<h1>Rollcall</h1>\n\
@@ -47,8 +47,8 @@ pub(super) async fn respond(gateway: &Gateway, request: &HttpRequest, port: u16)
 
 /// Uses the request's host name if the console accepts it. An authority has no double quote or angle
 /// bracket, so the URL needs no escaping.
-fn console_url(gateway: &Gateway, request: &HttpRequest, port: u16) -> String {
-    let host = request.head.headers.get(HOST).filter(|_| gateway.is_own_host(&request.head));
+fn console_url(policy: &AccessPolicy, request: &HttpRequest, port: u16) -> String {
+    let host = request.head.headers.get(HOST).filter(|_| policy.check_host(&request.head).is_ok());
     let at = match host.and_then(|host| Authority::try_from(host.as_bytes()).ok()) {
         Some(authority) => format!("{}:{port}", authority.host()),
         None => SocketAddr::new(request.local.ip().to_canonical(), port).to_string(),

@@ -17,7 +17,8 @@ use rollcall_protocol::refusal::RefusalKind;
 
 use super::Nacos;
 use super::setup::is_admitted;
-use crate::gateway::{GrpcClient, HeldCall, HeldRequest};
+use crate::admission::{HeldCall, HeldRequest};
+use crate::gateway::GrpcClient;
 
 /// The encoded refusals of calls without a request id, one for each form and type of call.
 #[derive(Default)]
@@ -46,7 +47,7 @@ impl Nacos {
         let preview = CallPreview::of(&message);
         // A call without a stream must make its client reconnect, which a refusal would not.
         let class = WorkClass::of_call(preview).filter(|_| is_admitted(client));
-        let Some(class) = class.filter(|&it| !self.gateway.requests.borrow_mut().try_start(it))
+        let Some(class) = class.filter(|&it| !self.shared.requests.borrow_mut().try_start(it))
         else {
             return self.start_call(client, number, &message);
         };
@@ -65,8 +66,8 @@ impl Nacos {
             may_have_request_id: preview.may_have_request_id(),
             message: Bytes::from(message.into_owned()),
         };
-        let now = self.gateway.requests.borrow().turn_began_at();
-        let held = self.gateway.requests.borrow_mut().hold(now, traits, HeldRequest::Grpc(call));
+        let now = self.shared.requests.borrow().turn_began_at();
+        let held = self.shared.requests.borrow_mut().hold(now, traits, HeldRequest::Grpc(call));
         if let Err(HeldRequest::Grpc(call)) = held {
             self.shed_call(&call);
         }
@@ -86,14 +87,14 @@ impl Nacos {
         } else {
             self.overload_responses.get(failure, call.call_type)
         };
-        self.gateway.count_shed(Protocol::NacosGrpc);
+        self.shared.auth.count_shed(Protocol::NacosGrpc);
         call.client.outbox.respond(call.number, response);
     }
 
     /// Drops the waiting calls of a client that has disconnected, except for its deregistrations.
     pub(super) fn end_held_calls(self: &Rc<Self>, client: &GrpcClient) {
         let source = RequestSource::Connection(client.id());
-        let deregistrations = self.gateway.requests.borrow_mut().on_closed(source);
+        let deregistrations = self.shared.requests.borrow_mut().on_closed(source);
         for request in deregistrations {
             if let HeldRequest::Grpc(call) = request {
                 self.start_call(&call.client, call.number, &call.message);

@@ -20,7 +20,6 @@ use std::rc::Rc;
 
 use rollcall_base::config_store::archive::ExportFormat;
 use rollcall_base::http::reply;
-use rollcall_base::messages::control::CheckReadiness;
 use rollcall_core::config_store::unsupported;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
@@ -29,7 +28,10 @@ use rollcall_protocol::refusal::Refusal;
 use super::http::RoutedRequest;
 use super::route_table::{self, Route};
 use super::versions::ApiVersion;
-use crate::gateway::Gateway;
+use crate::auth::ClientAuth;
+use crate::cluster_queries::ClusterQueries;
+use crate::config_store::ClientConfigs;
+use crate::shared::SharedParts;
 use ConfigOperation as Op;
 use query_cache::QueryCache;
 
@@ -183,15 +185,19 @@ fn select(routed: Op, request: &RoutedRequest<'_>) -> Op {
 
 /// Serves the requests for config entries on one core.
 pub(super) struct ConfigStoreHandler {
-    gateway: Rc<Gateway>,
+    configs: Rc<ClientConfigs>,
+    auth: Rc<ClientAuth>,
+    queries: Rc<ClusterQueries>,
     /// Whether published entries are checked as Nacos checks them.
     checks_names: Cell<bool>,
     query_cache: QueryCache,
 }
 
 impl ConfigStoreHandler {
-    pub(super) fn new(gateway: Rc<Gateway>) -> Self {
-        Self { gateway, checks_names: Cell::default(), query_cache: QueryCache::default() }
+    pub(super) fn new(shared: &SharedParts) -> Self {
+        let SharedParts { configs, auth, queries, .. } = shared.clone();
+        let (checks_names, query_cache) = Default::default();
+        Self { configs, auth, queries, checks_names, query_cache }
     }
 
     pub(super) fn set_checks_names(&self, checks_names: bool) {
@@ -239,7 +245,7 @@ impl ConfigStoreHandler {
 
     /// An isolated node is up, because it serves reads.
     async fn config_health(&self) -> String {
-        match self.gateway.control.request(CheckReadiness).await {
+        match self.queries.readiness().await {
             Some(readiness) => match readiness.unready_reason {
                 Some(reason) if !readiness.is_isolated => format!("DOWN:{reason}"),
                 _ => "UP".to_owned(),

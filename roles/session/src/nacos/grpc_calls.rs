@@ -39,7 +39,7 @@ impl Nacos {
         };
         self.trace(client, &request);
         let stream = stream(CallType::of(&request), request_id);
-        let preparation = self.gateway.prepare_call(client, &credentials, message.len());
+        let preparation = self.shared.logins.prepare_call(client, &credentials, message.len());
         // A deregistration that has waited still counts if its client has disconnected since.
         let is_set_up = client.app_permit.borrow().is_some();
         if is_set_up && preparation.is_none() || matches!(request, Call::ServerCheck) {
@@ -66,7 +66,7 @@ impl Nacos {
         credentials: &PresentedCredentials,
         request: Call<'_>,
     ) {
-        let caller = self.gateway.authenticate_call(&stream.client, credentials);
+        let caller = self.shared.logins.authenticate_call(&stream.client, credentials);
         match request {
             Call::ServerCheck => {
                 let name = self.gateway.table().name_of(stream.client.id()).to_owned();
@@ -117,7 +117,7 @@ impl Nacos {
             }
             Call::List { group, page } => {
                 let needed = page.number.saturating_mul(page.size);
-                let names = self.gateway.list_services(&caller, &group, needed).await;
+                let names = self.shared.queries.list_services(&caller, &group, needed).await;
                 names.map(|(count, names)| NacosResponse::Listed {
                     count,
                     names: page.slice(&names).to_vec(),

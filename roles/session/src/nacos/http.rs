@@ -9,7 +9,8 @@ use rollcall_protocol::nacos::{Form, NacosService};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::versions::{NacosHttpCall, NacosHttpResult};
-use crate::gateway::{Gateway, HttpError};
+use crate::http_error::HttpError;
+use crate::shared::SharedParts;
 
 /// The caller and the parameters of an authenticated request.
 pub(super) struct FormRequest<'a> {
@@ -22,22 +23,22 @@ impl FormRequest<'_> {
     /// Checks a permission on the service that the form names.
     pub(super) fn authorize(
         &self,
-        gateway: &Gateway,
+        shared: &SharedParts,
         permission: Permission,
     ) -> Result<Grant, Refusal> {
         let service = NacosService::from_form(self.form)?;
-        let service_id = service.data_info_id(&mut gateway.names.borrow_mut());
-        gateway.authorize(self.caller, permission, &service_id)
+        let service_id = service.data_info_id(&mut shared.gateway.names.borrow_mut());
+        shared.auth.authorize(self.caller, permission, &service_id)
     }
 
     /// Changes a persistent instance or the settings of a service, with the caller's permissions.
     pub(super) async fn store(
         &self,
-        gateway: &Gateway,
+        shared: &SharedParts,
         change: StoredChange,
     ) -> Result<(), Refusal> {
-        let is_local = gateway.is_local(self.headers, self.caller.peer);
-        gateway.store(self.caller, is_local, change).await
+        let is_local = shared.auth.policy.is_local(self.headers, self.caller.peer);
+        shared.instances.store(self.caller, is_local, change).await
     }
 }
 

@@ -28,6 +28,7 @@ use super::http::{RoutedRequest, malformed};
 use super::route_table::Route;
 use super::versions::{self, ApiVersion, NacosHttpResult};
 use crate::gateway::{Endpoints, Gateway};
+use crate::shared::SharedParts;
 use NamingOperation::{
     Deregister, Get, Heartbeat, List, LogIn, Register, RemoveMetadata, SetHealth, SetMetadata,
     Statuses, Update,
@@ -107,6 +108,7 @@ pub(super) static ROUTES: &[Route<NamingOperation>] = &[
 /// Serves the naming requests of one core.
 pub(super) struct NamingHandler {
     gateway: Rc<Gateway>,
+    shared: SharedParts,
     /// Whether registrations are checked as Nacos checks them.
     checks_names: Cell<bool>,
     /// The switch `lightBeatEnabled`.
@@ -115,9 +117,10 @@ pub(super) struct NamingHandler {
 }
 
 impl NamingHandler {
-    pub(super) fn new(gateway: Rc<Gateway>) -> Self {
+    pub(super) fn new(shared: SharedParts) -> Self {
         Self {
-            gateway,
+            gateway: Rc::clone(&shared.gateway),
+            shared,
             checks_names: Cell::default(),
             is_light_beat_enabled: Cell::new(true),
             pollers: Pollers::default(),
@@ -185,9 +188,9 @@ impl NamingHandler {
     /// Clients that have a user name and a password request a token first.
     fn log_in(&self, request: &RoutedRequest<'_>) -> Result<HttpResponse, Refusal> {
         let name = request.form.value("username").unwrap_or_default();
-        let password = self.gateway.form_password(request.form).unwrap_or_default();
-        let (token, lifetime) = self.gateway.log_in(request.caller.peer, name, password)?;
-        let role = self.gateway.guard().borrow().keys().find(name).map(|it| it.power());
+        let password = self.shared.auth.form_password(request.form).unwrap_or_default();
+        let (token, lifetime) = self.shared.auth.log_in(request.caller.peer, name, password)?;
+        let role = self.shared.auth.guard.borrow().keys().find(name).map(|it| it.power());
         let mut response = reply::json(&json!({
             "accessToken": token,
             "tokenTtl": lifetime.as_secs(),
@@ -223,7 +226,7 @@ impl NamingHandler {
         permission: Permission,
         service: &NacosService<impl Deref<Target = str>>,
     ) -> Result<Grant, Refusal> {
-        self.gateway.authorize(caller, permission, &self.id_of(service))
+        self.shared.auth.authorize(caller, permission, &self.id_of(service))
     }
 }
 

@@ -12,7 +12,7 @@ use super::config_store::{self, ConfigOperation};
 use super::naming::{self, NamingOperation};
 use super::route_table::find;
 use super::tools::{self, ToolOperation, UserOperation};
-use crate::gateway::HttpWork;
+use crate::admission::HttpWork;
 
 /// An operation in one of the areas of the API.
 #[derive(Clone, Copy)]
@@ -120,7 +120,7 @@ mod tests {
     use rollcall_cluster::admission::WorkClass::{Read, Registration, StoredWrite};
 
     use super::*;
-    use crate::gateway::HttpWork::{Deregistration, Refusable, Unrefusable};
+    use crate::admission::HttpWork::{Deregistration, Refusable, Unrefusable};
 
     const SDK: &str = "Nacos-Go-Client:v1.1.6";
 

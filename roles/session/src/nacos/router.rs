@@ -11,7 +11,7 @@ use super::naming::{self, NamingOperation};
 use super::operation::{AreaOperation, NacosOperation};
 use super::versions::NacosHttpCall;
 use super::{Nacos, config_store, route_table, tools};
-use crate::gateway::HttpError;
+use crate::http_error::HttpError;
 
 const UNSUPPORTED: &str = "unsupported request: Rollcall does not serve this path of the Nacos API, or it is outside [nacos] context_path";
 const NO_AI_REGISTRY: &str =
@@ -37,7 +37,7 @@ impl Nacos {
         let path = operation.path.as_str();
         let request = RoutedRequest { caller, form, path, call: &NacosHttpCall::of(path), http };
         self.dispatch(operation.area, &request).await.unwrap_or_else(|refusal| {
-            self.gateway.refuse(Protocol::NacosHttp, caller.peer, &refusal);
+            self.shared.auth.refuse(Protocol::NacosHttp, caller.peer, &refusal);
             request.respond(HttpError::from(refusal).into())
         })
     }
@@ -69,7 +69,7 @@ impl Nacos {
     /// After a 404, an SDK would take the prompt for absent, and its subscription for a success.
     fn refuse_ai_request(&self, request: &RoutedRequest<'_>) -> HttpResponse {
         let refusal = Refusal::new(RefusalKind::NotFound, NO_AI_REGISTRY);
-        self.gateway.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
+        self.shared.auth.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
         request.respond(HttpError(StatusCode::NOT_IMPLEMENTED, refusal.message).into())
     }
 }

@@ -20,8 +20,8 @@ impl Nacos {
         if connection.app_permit.borrow().is_some() {
             return true;
         }
-        self.gateway.requests.borrow_mut().on_opened(RequestSource::Connection(connection.id()));
-        match self.gateway.admission.acquire_for_app(app) {
+        self.shared.requests.borrow_mut().on_opened(RequestSource::Connection(connection.id()));
+        match self.shared.admission.acquire_for_app(app) {
             Ok(permit) => drop(connection.app_permit.replace(Some(permit))),
             Err(reason) => {
                 let refusal = Refusal::new(RefusalKind::Busy, reason.to_string());
@@ -34,7 +34,7 @@ impl Nacos {
     /// Asks a client to connect to another node, and closes the connection, because some clients
     /// ignore that request.
     pub(super) fn reset(&self, connection: &GrpcClient, refusal: &Refusal) {
-        self.gateway.refuse(Protocol::NacosGrpc, connection.peer, refusal);
+        self.shared.auth.refuse(Protocol::NacosGrpc, connection.peer, refusal);
         let outbox = &connection.outbox;
         outbox.send(response::reset("", ""), None);
         outbox.close(SocketEndedBy::Us(CloseReason::Limit));

@@ -12,7 +12,6 @@ mod services;
 mod users;
 
 use std::cell::RefCell;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use hyper::StatusCode;
@@ -28,21 +27,21 @@ use serde_json::json;
 
 use super::http::{RoutedRequest, malformed};
 use super::versions::NacosHttpResult;
-use crate::gateway::Gateway;
+use crate::shared::SharedParts;
 use responses::Wrapper;
 
 pub(super) use routes::{ROUTES, ToolOperation, USER_ROUTES, UserOperation};
 
 /// Serves the requests of tools and operators on one core.
 pub(super) struct ToolHandler {
-    gateway: Rc<Gateway>,
+    shared: SharedParts,
     /// The other nodes, in cluster mode.
     peers: RefCell<Option<Arc<ClusterTopology>>>,
 }
 
 impl ToolHandler {
-    pub(super) fn new(gateway: Rc<Gateway>) -> Self {
-        Self { gateway, peers: RefCell::default() }
+    pub(super) fn new(shared: SharedParts) -> Self {
+        Self { shared, peers: RefCell::default() }
     }
 
     pub(super) fn set_peers(&self, peers: Arc<ClusterTopology>) {
@@ -69,7 +68,7 @@ impl ToolHandler {
                 let api = ToolApi::of_path(request.path);
                 let response = code.and_then(|it| responses::error(api, it, &refusal));
                 let response = response.ok_or_else(|| refusal.clone())?;
-                self.gateway.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
+                self.shared.auth.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
                 Ok(response)
             }
         }
@@ -125,7 +124,7 @@ impl ToolHandler {
             GetMember => (members(MemberSelection::This), rest),
             GetMemberState => (members(MemberSelection::ThisState), rest),
         };
-        self.gateway.authorize_listing(request.caller)?;
+        self.shared.auth.authorize_listing(request.caller)?;
         Ok(wrapper.body(self.ask_catalog(request, query).await?).await)
     }
 
@@ -136,13 +135,13 @@ impl ToolHandler {
         query: CatalogQuery,
     ) -> Result<CatalogBody, ToolError> {
         let api = ToolApi::of_path(request.path);
-        self.gateway.ask_catalog(request.caller, api, query).await
+        self.shared.queries.ask_catalog(request.caller, api, query).await
     }
 
     /// Refuses wrong credentials. Elsewhere they make a caller anonymous, which here would give
     /// Prometheus a shorter list instead of an error.
     fn check_credentials(&self, request: &RoutedRequest<'_>) -> Result<(), Refusal> {
-        let (caller, guard) = (request.caller, self.gateway.guard().borrow());
+        let (caller, guard) = (request.caller, self.shared.auth.guard.borrow());
         let has_credentials = request.http.head.headers.contains_key(AUTHORIZATION)
             || ["accessToken", "password"].map(|it| request.form.value(it)) != [None; 2];
         let has_key = guard.key_name(caller.principal.as_ref()).is_some();
@@ -156,7 +155,7 @@ impl ToolHandler {
     /// Checks that the caller may change something that all clients share. While there are no keys,
     /// any client may.
     fn authorize_shared_change(&self, request: &RoutedRequest<'_>) -> Result<(), Refusal> {
-        let is_open = self.gateway.guard().borrow().is_open();
+        let is_open = self.shared.auth.guard.borrow().is_open();
         require_operator(is_open || request.caller.is_operator)
     }
 
@@ -186,7 +185,7 @@ impl ToolHandler {
         let status = self.on_status_request().await?;
         if only_status != Some(false)
             || status.status != StatusCode::OK
-            || self.gateway.authorize_listing(request.caller).is_err()
+            || self.shared.auth.authorize_listing(request.caller).is_err()
         {
             return Ok(request.respond(status));
         }
@@ -200,7 +199,7 @@ impl ToolHandler {
         let api = ToolApi::of_path(request.path);
         let is_cluster = self.peers.borrow().is_some();
         let mode = if is_cluster { "cluster" } else { "standalone" };
-        let has_keys = !self.gateway.guard().borrow().is_open();
+        let has_keys = !self.shared.auth.guard.borrow().is_open();
         let state = json!({
             "version": api.nacos_version(),
             "rollcall_version": env!("CARGO_PKG_VERSION"),

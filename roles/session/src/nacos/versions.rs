@@ -13,7 +13,7 @@ use rollcall_base::http::reply;
 use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
 
-use crate::gateway::HttpError;
+use crate::http_error::HttpError;
 
 /// The v1 code for a heartbeat of an unknown instance. The client then registers it again.
 pub(super) const HEARTBEAT_UNKNOWN: u32 = 20_404;

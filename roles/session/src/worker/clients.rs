@@ -17,7 +17,7 @@ use rollcall_protocol::model::names::{ConnectId, DEFAULT_ZONE};
 use rollcall_protocol::nacos::request::{NacosCall, NacosRequest};
 
 use super::{CoreIo, Frontends};
-use crate::gateway::HeldRequest;
+use crate::admission::HeldRequest;
 
 /// How often a turn reads the sockets again, if the previous turn was longer than admission control intends.
 const EXTRA_READS_MAX: usize = 2;
@@ -25,7 +25,7 @@ const EXTRA_READS_MAX: usize = 2;
 impl CoreIo {
     fn poll_sockets(&mut self) -> bool {
         let now = self.now();
-        let unserved = self.frontends.apis.gateway.requests.borrow().unserved_newcomers();
+        let unserved = self.frontends.apis.shared.requests.borrow().unserved_newcomers();
         self.frontends.bolt.handshakes_mut().set_unserved_newcomers(unserved);
         let has_bolt_input = self.frontends.bolt.poll(now, &mut self.handler);
         has_bolt_input | self.frontends.apis.nacos.poll_grpc(now, unserved)
@@ -52,7 +52,7 @@ impl ClientIo for CoreIo {
         let mut has_input = self.poll_sockets();
         // The transports close the connections of these certificates, but a lease has none.
         if let Some(revoked) = self.frontends.revocations.take() {
-            let gateway = &self.frontends.apis.gateway;
+            let gateway = &self.frontends.apis.shared.gateway;
             gateway.update(|table| table.end_leases_of_certificates(|name| revoked.contains(name)));
             has_input = true;
         }
@@ -90,7 +90,7 @@ impl ClientIo for CoreIo {
     }
 
     fn ring_hash_of(&self, request: &HeldRequest) -> Option<u64> {
-        let names = &mut *self.frontends.apis.gateway.names.borrow_mut();
+        let names = &mut *self.frontends.apis.shared.gateway.names.borrow_mut();
         match request {
             HeldRequest::Bolt(_, bytes) => {
                 let Ok(Decoded::Frame { frame, .. }) = bolt::decode(bytes) else {
@@ -116,7 +116,7 @@ impl ClientIo for CoreIo {
         ClientBacklog {
             input_lag: bolt.input_lag.max(grpc.input_lag),
             has_deferred_sends: bolt.has_deferred_sends || grpc.has_deferred_sends,
-            stored_writes: self.frontends.apis.gateway.control.write_progress(),
+            stored_writes: self.frontends.apis.control.write_progress(),
         }
     }
 
@@ -125,22 +125,22 @@ impl ClientIo for CoreIo {
     }
 
     fn gateway_timeout(&self) -> Option<Instant> {
-        self.frontends.apis.gateway.next_timeout()
+        self.frontends.apis.shared.gateway.next_timeout()
     }
 
     fn has_gateway_work(&self) -> bool {
-        !self.frontends.apis.gateway.is_idle()
+        !self.frontends.apis.shared.gateway.is_idle() || !self.frontends.apis.control.is_idle()
     }
 
     fn send_frontend_messages(&mut self) {
-        let gateway = &self.frontends.apis.gateway;
-        for message in gateway.control.take_outgoing() {
+        let apis = &self.frontends.apis;
+        for message in apis.control.take_outgoing() {
             self.mesh.send(MeshAddress::Control, MeshMessage::ToControl(message));
         }
-        for (core, message) in gateway.take_poll_messages() {
+        for (core, message) in apis.shared.gateway.take_poll_messages() {
             self.mesh.send(MeshAddress::Core(core), MeshMessage::Poll(message));
         }
-        gateway.on_turn();
+        apis.shared.gateway.on_turn();
     }
 
     #[inline]
@@ -177,7 +177,7 @@ impl ClientIo for CoreIo {
     }
 
     fn notify_all_listens(&mut self, id: ConnectId) -> bool {
-        let gateway = &self.frontends.apis.gateway;
-        gateway.grpc_client(id).is_some_and(|client| gateway.notify_all_config_listens(&client))
+        let apis = &self.frontends.apis;
+        apis.shared.gateway.grpc_client(id).is_some_and(|client| apis.listeners.notify_all(&client))
     }
 }

@@ -15,7 +15,8 @@ use rollcall_core::worker::{CoreParts, NodeLabels, WorkerEffect};
 use rollcall_protocol::nacos::response;
 
 use super::{CoreIo, Frontends};
-use crate::gateway::{HeldRequest, Outlets, Table};
+use crate::admission::HeldRequest;
+use crate::gateway::{Outlets, Table};
 
 impl CoreParts for CoreIo {
     type Observer = ChangeTracer;
@@ -31,11 +32,11 @@ impl CoreParts for CoreIo {
     }
 
     fn admission(&self) -> &RefCell<AdmissionControl<HeldRequest>> {
-        &self.frontends.apis.gateway.requests
+        &self.frontends.apis.shared.requests
     }
 
     fn table(&self) -> impl Deref<Target = Table> {
-        self.frontends.apis.gateway.table()
+        self.frontends.apis.shared.gateway.table()
     }
 
     fn update_table<T>(
@@ -43,11 +44,11 @@ impl CoreParts for CoreIo {
         input: impl FnOnce(&mut Table, &mut Engine<ChangeTracer>) -> T,
     ) -> T {
         let engine = &mut self.handler.engine;
-        self.frontends.apis.gateway.update_at(engine.now(), |table| input(table, engine))
+        self.frontends.apis.shared.gateway.update_at(engine.now(), |table| input(table, engine))
     }
 
     fn update_listeners(&mut self, input: impl FnOnce(&mut ConfigListeners)) {
-        self.frontends.apis.gateway.update_listeners(input);
+        self.frontends.apis.listeners.update(input);
     }
 
     fn perform(&mut self, effect: WorkerEffect<'_>) {
@@ -66,8 +67,8 @@ impl CoreParts for CoreIo {
                 }
                 apis.nacos.set_peers(Arc::clone(topology));
             }
-            WorkerEffect::Keys(guard) => apis.gateway.set_keys(guard),
-            WorkerEffect::Configs(store) => apis.gateway.set_configs(store),
+            WorkerEffect::Keys(guard) => apis.shared.logins.set_keys(guard),
+            WorkerEffect::Configs(store) => apis.shared.configs.set_configs(store),
             WorkerEffect::SettingsChanged => {
                 let settings = self.handler.engine.session().settings();
                 apis.nacos.on_settings(settings);
@@ -81,15 +82,15 @@ impl CoreParts for CoreIo {
                 federation.unsubscribe(&center, &data_info_id);
             }
             WorkerEffect::StopAccepting => self.stop_accepting(),
-            WorkerEffect::EndConfigPolls => apis.gateway.end_config_polls(),
+            WorkerEffect::EndConfigPolls => apis.listeners.end_polls(),
             WorkerEffect::CloseBolt(id, ended_by) => bolt.close(id, ended_by),
             WorkerEffect::Redirect { id, host, port } => {
-                if let Some(client) = apis.gateway.grpc_client(id) {
+                if let Some(client) = apis.shared.gateway.grpc_client(id) {
                     client.outbox.send(response::reset(host, port), None);
                 }
             }
-            WorkerEffect::Listing(effect) => apis.stored.perform(effect),
-            WorkerEffect::FetchProbePolicy => apis.stored.fetch_policy(),
+            WorkerEffect::Listing(effect) => apis.probes.perform(effect),
+            WorkerEffect::FetchProbePolicy => apis.probes.fetch_policy(),
             WorkerEffect::FlushHistory => self.flush_history(),
             WorkerEffect::Answer(ticket, query) => {
                 let answer = self.answer(query);
@@ -137,7 +138,8 @@ impl CoreIo {
         if let Some(dns) = dns.take() {
             dns.stop();
         }
-        let clients = bolt.open_connections().count() + apis.gateway.table().connection_count();
+        let virtual_count = apis.shared.gateway.table().connection_count();
+        let clients = bolt.open_connections().count() + virtual_count;
         tracing::debug!(target: "rollcall::driver", core = self.core.0, clients, "draining client connections");
     }
 }

@@ -109,7 +109,7 @@ impl NodeIo for CoreIo {
                 // The waiting task runs after this turn, so it sees the commands that were sent
                 // earlier.
                 (_, MeshMessage::Response(number, response)) => {
-                    return apis.gateway.control.on_response(number, response);
+                    return apis.control.on_response(number, response);
                 }
                 (from, message) => {
                     unreachable!("unexpected {message:?} from {from:?} to a data core")
@@ -183,6 +183,6 @@ impl NodeIo for CoreIo {
     }
 
     fn take_probe_events(&mut self) -> Vec<ProbeEvent> {
-        self.frontends.apis.stored.take_events()
+        self.frontends.apis.probes.take_events()
     }
 }

@@ -27,19 +27,19 @@ impl CoreIo {
             return QueryResult::Access(self.connection_access(plan, after.clone()));
         }
         if let Query::PollAccess(plan, after) = query {
-            let gateway = &self.frontends.apis.gateway;
-            let change = plan.prepare(&gateway.guard().borrow());
+            let apis = &self.frontends.apis;
+            let change = plan.prepare(&apis.shared.auth.guard.borrow());
             let (rows, next) =
-                gateway.listener_table().poll_access(&change.after, after.position().0);
+                apis.listeners.table().poll_access(&change.after, after.position().0);
             return QueryResult::Access(ResultPage { rows, next: next.map(PageCursor::at) });
         }
         if let Query::Listens(selection, after) = query {
-            let table = self.frontends.apis.gateway.listener_table();
+            let table = self.frontends.apis.listeners.table();
             return QueryResult::Listens(table.statuses(selection, *after));
         }
         let (frontends, handler) = (&mut self.frontends, &mut self.handler);
         if let Query::Listeners(key, skipped) = query {
-            return QueryResult::Listeners(frontends.apis.gateway.config_listeners(key, *skipped));
+            return QueryResult::Listeners(frontends.apis.listeners.list(key, *skipped));
         }
         if let Query::Busiest { name_filter } = query {
             let now = handler.engine.now().monotonic;
@@ -52,7 +52,7 @@ impl CoreIo {
         let net = std::cell::RefCell::new(&mut frontends.bolt);
         let facts = |connect_id: ConnectId| {
             let mut info = if connect_id.is_gateway() {
-                frontends.apis.gateway.connection_details(connect_id)
+                frontends.apis.shared.gateway.connection_details(connect_id)
             } else {
                 TransportInfo::default()
             };
@@ -80,10 +80,10 @@ impl CoreIo {
     }
 
     fn add_keys(&self, row: &mut ConnectionRow) {
-        let gateway = &self.frontends.apis.gateway;
-        let guard = gateway.guard().borrow();
+        let apis = &self.frontends.apis;
+        let guard = apis.shared.auth.guard.borrow();
         row.keys = match row.id {
-            Some(id) if id.is_gateway() => gateway.keys_of(id, &guard),
+            Some(id) if id.is_gateway() => apis.shared.logins.keys_of(id, &guard),
             Some(id) => key_names(&guard, &self.handler.permissions.principals_of(id, &guard)),
             None => Vec::new(),
         };
@@ -95,12 +95,12 @@ impl CoreIo {
         let Some(QueryResult::Connections(page)) = answer else {
             return ResultPage::last(Vec::new());
         };
-        let gateway = &self.frontends.apis.gateway;
-        let change = plan.prepare(&gateway.guard().borrow());
+        let apis = &self.frontends.apis;
+        let change = plan.prepare(&apis.shared.auth.guard.borrow());
         let rows = page.rows.into_iter().filter_map(|row| {
             let (id, mut client) = (row.id?, ClientAccess::new(row.address, row.app, Vec::new()));
             if id.is_gateway() {
-                gateway.find_losses(id, &change.after, &mut client);
+                apis.shared.logins.find_losses(id, &change.after, &mut client);
             } else {
                 client.bolt = Some(id);
                 client.principals = self.handler.permissions.principals_of(id, &change.after);
@@ -116,16 +116,17 @@ impl CoreIo {
         stats.add(self.handler.engine.data_mut().refresh_stats());
         stats.publishers += self.handler.engine.stored().served_count();
         self.frontends.bolt.report_traffic(&mut stats);
-        self.frontends.apis.nacos.add_traffic_stats(&mut stats);
-        self.frontends.apis.report_http(&mut stats);
-        self.frontends.apis.gateway.add_config_stats(&mut stats);
-        self.frontends.apis.gateway.table().count_connections(&mut stats);
-        stats.memory_connections += self.frontends.apis.gateway.table().memory_bytes() as u64;
-        let requests = self.frontends.apis.gateway.requests.borrow();
+        let apis = &self.frontends.apis;
+        apis.nacos.add_traffic_stats(&mut stats);
+        apis.report_http(&mut stats);
+        apis.listeners.add_stats(&mut stats);
+        apis.shared.gateway.table().count_connections(&mut stats);
+        stats.memory_connections += apis.shared.gateway.table().memory_bytes() as u64;
+        let requests = apis.shared.requests.borrow();
         stats.add_admission(requests.counts(), requests.waiting_count());
         stats.queue_waiting_bytes = requests.waiting_bytes() as u64;
         stats.memory_buffers += stats.queue_waiting_bytes;
-        stats.nacos_refused = self.frontends.apis.gateway.refused();
+        stats.nacos_refused = apis.shared.auth.refused();
         if let Some(dns) = &self.frontends.dns {
             dns.add_stats(&mut stats);
         }

@@ -16,7 +16,6 @@ use rollcall_core::config_store::{
 use rollcall_io::clock::Clock;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::ConfigKey;
-use rollcall_meta_core::namespaces;
 use rollcall_protocol::http::parameters::number;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
@@ -24,9 +23,10 @@ use super::ConfigStoreHandler;
 use super::lists::ALL;
 use super::parameters::{group_parameter, header, namespace, text};
 use super::responses::uncached;
-use crate::gateway::{ImportFailure, ImportOutcome, ImportUpload, off_core};
+use crate::config_store::{ImportFailure, ImportOutcome, ImportUpload};
 use crate::nacos::http::{RoutedRequest, malformed};
 use crate::nacos::versions::ApiVersion;
+use crate::transfers::off_core;
 
 /// Nacos's codes for a file with invalid metadata, one that cannot be parsed, and one without entries.
 const INVALID_METADATA: u32 = 100_002;
@@ -55,14 +55,11 @@ impl ConfigStoreHandler {
         let is_selected = |key: &ConfigKey| {
             ids.is_empty() || ids.contains(&entry_id(key)) || ids.contains(&older_entry_id(key))
         };
-        let entries =
-            self.gateway.search_configs(request.caller, &search, is_selected, ALL).await?.entries;
-        let [first, last] =
-            [entries.first(), entries.last()].map(|it| it.map(|it| it.key().namespace()));
-        if first != last {
+        let found = self.configs.search_configs(request.caller, &search, is_selected, ALL).await?;
+        if found.has_several_namespaces() {
             return Err(malformed("parameter ids names entries of several namespaces"));
         }
-        let body = self.gateway.export_configs(request.caller, entries, format).await?;
+        let body = self.configs.export_configs(request.caller, found, format).await?;
         let mut response = uncached(reply::typed_body("application/zip", body));
         let time: String = utc(Clock::now().wall_ms)
             .chars()
@@ -83,11 +80,11 @@ impl ConfigStoreHandler {
         let upload = ImportUpload {
             content_type: header(request, "content-type").unwrap_or_default().into(),
             body: request.http.body.clone(),
-            namespace: checked(namespaces::resolve(&self.gateway.configs(), given))?.to_owned(),
+            namespace: checked(self.configs.resolve_namespace(given))?.to_owned(),
             policy: policy(request)?,
         };
         let failure = |code, refusal: Refusal| self.failure(request, code, &refusal);
-        let (result, outcome) = match self.gateway.import_configs(request.caller, upload).await {
+        let (result, outcome) = match self.configs.import_configs(request.caller, upload).await {
             Err(ImportFailure::Refused(refusal)) if refusal.kind == RefusalKind::Malformed => {
                 (failure(UNPARSABLE, refusal), None)
             }
@@ -119,7 +116,7 @@ impl ConfigStoreHandler {
         code: u32,
         refusal: &Refusal,
     ) -> (u32, String) {
-        self.gateway.refuse(Protocol::NacosHttp, request.caller.peer, refusal);
+        self.auth.refuse(Protocol::NacosHttp, request.caller.peer, refusal);
         (code, redact_echo(&refusal.message))
     }
 

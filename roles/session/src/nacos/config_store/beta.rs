@@ -17,8 +17,8 @@ impl ConfigStoreHandler {
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        let (api, grant) = (request.call.version(), self.gateway.config_grant(request.caller));
-        let Some(beta) = self.gateway.find_config(&grant, &parameters::name(request), BETA)? else {
+        let (api, grant) = (request.call.version(), self.configs.config_grant(request.caller));
+        let Some(beta) = self.configs.find_config(&grant, &parameters::name(request), BETA)? else {
             return Ok(uncached(match api {
                 ApiVersion::V1 => v1_response("query beta ok", &Value::Null),
                 _ if request.is_v3_console() => success_response(&Value::Null),
@@ -51,7 +51,7 @@ impl ConfigStoreHandler {
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        self.gateway.remove_config(request.caller, &parameters::name(request), BETA).await?;
+        self.configs.remove_config(request.caller, &parameters::name(request), BETA).await?;
         Ok(match request.call.version() {
             ApiVersion::V1 => v1_response("stop beta ok", &true.into()),
             _ => success_response(&true.into()),

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::ConfigStoreHandler;
 use super::archives::{EMPTY, checked, ids, policy};
 use super::responses::success_response;
-use crate::gateway::{CloneItem, CloneRequest};
+use crate::config_store::{CloneItem, CloneRequest};
 use crate::nacos::http::{RoutedRequest, malformed};
 use crate::nacos::versions::ApiVersion;
 
@@ -37,7 +37,7 @@ impl ConfigStoreHandler {
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        self.gateway.remove_configs(request.caller, IdSelection::new(ids(request)?)?).await?;
+        self.configs.remove_configs(request.caller, IdSelection::new(ids(request)?)?).await?;
         Ok(match request.call.version() {
             ApiVersion::V1 => reply::json(&json!({"code": 200, "message": null, "data": true})),
             _ => success_response(&true.into()),
@@ -68,7 +68,7 @@ impl ConfigStoreHandler {
                 self.failure(request, NOTHING_SELECTED, &malformed("no entry is selected"));
             return Self::import_response(failure, None).await;
         }
-        let outcome = self.gateway.clone_configs(request.caller, clone).await?;
+        let outcome = self.configs.clone_configs(request.caller, clone).await?;
         if outcome.is_empty() {
             let why = malformed("no entry that you may read has one of these ids");
             return Self::import_response(self.failure(request, EMPTY, &why), None).await;

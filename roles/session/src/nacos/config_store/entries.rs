@@ -29,8 +29,8 @@ impl ConfigStoreHandler {
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<Option<Arc<ConfigEntry>>, Refusal> {
-        let grant = self.gateway.config_grant(request.caller);
-        self.gateway.find_config(&grant, &parameters::name(request), "")
+        let grant = self.configs.config_grant(request.caller);
+        self.configs.find_config(&grant, &parameters::name(request), "")
     }
 
     pub(super) async fn get_config(
@@ -38,9 +38,9 @@ impl ConfigStoreHandler {
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
         let (api, not_found) = (request.call.version(), StatusCode::NOT_FOUND);
-        let (grant, name) = (self.gateway.config_grant(request.caller), parameters::name(request));
+        let (grant, name) = (self.configs.config_grant(request.caller), parameters::name(request));
         let (client, tag) = (parameters::gray_client(request), parameters::text(request, "tag"));
-        let Some(version) = self.gateway.read_config(&grant, &name, &client, tag)? else {
+        let Some(version) = self.configs.read_config(&grant, &name, &client, tag)? else {
             return Ok(uncached(match api {
                 ApiVersion::V1 => text_response(not_found, format!("{NOT_FOUND}\n")),
                 ApiVersion::V2 => coded_response(not_found, RESOURCE_NOT_FOUND, Some(NOT_FOUND)),
@@ -129,14 +129,14 @@ impl ConfigStoreHandler {
         operation: ConfigOperation,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        let (gateway, caller) = (&self.gateway, request.caller);
+        let (configs, caller) = (&self.configs, request.caller);
         let outcome = if operation == ConfigOperation::Publish {
-            gateway
+            configs
                 .publish_config(caller, parameters::publish(request), self.checks_names.get())
                 .await?
         } else if operation == ConfigOperation::Annotate {
             let (name, description) = (parameters::name(request), request.form.raw("desc"));
-            match gateway
+            match configs
                 .annotate_config(caller, &name, description, parameters::tags(request))
                 .await?
             {
@@ -151,7 +151,7 @@ impl ConfigStoreHandler {
             }
         } else {
             let gray = parameters::text(request, "tag");
-            gateway.remove_config(caller, &parameters::name(request), gray).await?
+            configs.remove_config(caller, &parameters::name(request), gray).await?
         };
         let failed = StatusCode::INTERNAL_SERVER_ERROR;
         Ok(match (outcome, request.call.version()) {

@@ -1,4 +1,4 @@
-//! Maps the gRPC calls of the configuration service onto the gateway.
+//! Maps the gRPC calls of the configuration service onto the config entries of the core.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ impl ConfigStoreHandler {
         request: ConfigRequest,
         request_id: &str,
     ) -> Result<GrpcMessage, Refusal> {
-        let (gateway, kind) = (&self.gateway, ConfigResponseKind::of(&request.action));
+        let (configs, kind) = (&self.configs, ConfigResponseKind::of(&request.action));
         let tag = request.tag.as_str();
         let outcome = match request.action {
             ConfigAction::Query(name) => {
@@ -40,20 +40,20 @@ impl ConfigStoreHandler {
             }
             ConfigAction::Listen(listened) => {
                 let client = connection.gray.borrow().clone();
-                let compared = gateway
+                let compared = configs
                     .compare_current_configs(Some(connection.id()), caller, &client, &listened)
                     .await?;
-                gateway.listen_to_configs(connection, &compared)?;
-                return Ok(response::listened(request_id, &gateway.changed_configs(&compared)));
+                configs.listen_to_configs(connection, &compared)?;
+                return Ok(response::listened(request_id, &configs.changed_configs(&compared)));
             }
             ConfigAction::Unlisten(listened) => {
-                gateway.unlisten_configs(connection.id(), &listened);
+                configs.unlisten_configs(connection.id(), &listened);
                 return Ok(response::listened(request_id, &[]));
             }
             ConfigAction::Publish(publish) => {
-                gateway.publish_config(caller, *publish, self.checks_names.get()).await?
+                configs.publish_config(caller, *publish, self.checks_names.get()).await?
             }
-            ConfigAction::Remove(name) => gateway.remove_config(caller, &name, tag).await?,
+            ConfigAction::Remove(name) => configs.remove_config(caller, &name, tag).await?,
         };
         Ok(match outcome {
             ConfigOutcome::Written => kind.written(request_id),
@@ -69,15 +69,15 @@ impl ConfigStoreHandler {
         tag: &str,
         request_id: &str,
     ) -> Result<GrpcMessage, Refusal> {
-        let grant = self.gateway.config_grant(caller);
+        let grant = self.configs.config_grant(caller);
         let until = Clock::monotonic() + limits::CONFIG_QUERY_WAIT;
         loop {
             let has_room = connection.outbox.has_room_for_response();
             if has_room {
                 let read =
-                    self.gateway.read_config(&grant, name, &connection.gray.borrow(), tag)?;
+                    self.configs.read_config(&grant, name, &connection.gray.borrow(), tag)?;
                 let Some(version) = read else {
-                    self.gateway.on_config_read(connection, name, "");
+                    self.configs.on_config_read(connection, name, "");
                     return Ok(ConfigResponseKind::Query.failed(
                         request_id,
                         NOT_FOUND_CODE,
@@ -86,10 +86,10 @@ impl ConfigStoreHandler {
                 };
                 if let Some(encoded) = self
                     .query_cache
-                    .try_encode(Arc::clone(&version.entry), &self.gateway.transfer_memory)
+                    .try_encode(Arc::clone(&version.entry), &self.configs.transfer_memory)
                     .await?
                 {
-                    self.gateway.on_config_read(connection, name, version.entry.md5());
+                    self.configs.on_config_read(connection, name, version.entry.md5());
                     return Ok(response::queried(
                         request_id,
                         version.kind(),

@@ -41,7 +41,7 @@ impl ConfigStoreHandler {
             ..VersionQuery::default()
         };
         let found =
-            self.gateway.config_versions(request.caller, &parameters::name(request), query).await?;
+            self.configs.config_versions(request.caller, &parameters::name(request), query).await?;
         json_body::respond(api != ApiVersion::V1, async move |out| {
             out.raw(&(page_start(page, found.total) + "[")).await;
             for (index, version) in found.versions.iter().enumerate() {
@@ -71,7 +71,7 @@ impl ConfigStoreHandler {
         };
         let api = request.call.version();
         let found =
-            self.gateway.config_version(request.caller, &parameters::name(request), id).await?;
+            self.configs.config_version(request.caller, &parameters::name(request), id).await?;
         let Some((version, memory)) = found.filter(|(it, _)| id.is_some() || it.before.is_some())
         else {
             return Ok(uncached(match api {

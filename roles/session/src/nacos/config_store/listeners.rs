@@ -1,7 +1,7 @@
 //! Lists the listeners of an entry, or the entries that an address listens to, over HTTP.
 
 use rollcall_core::access::check_name;
-use rollcall_core::config_store::{ListenSelection, ListenStatus, key_in};
+use rollcall_core::config_store::{ListenSelection, ListenStatus};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::{ConfigKey, DEFAULT_NAMESPACE};
 use rollcall_protocol::refusal::Refusal;
@@ -23,8 +23,8 @@ impl ConfigStoreHandler {
         if name.group.trim().is_empty() {
             name.group = "DEFAULT_GROUP".to_owned();
         }
-        let selection = ListenSelection::Entry(key_in(&self.gateway.configs(), &name)?);
-        let rows = self.gateway.config_listens(request.caller, selection).await?;
+        let selection = ListenSelection::Entry(self.configs.resolve_key(&name)?);
+        let rows = self.configs.config_listens(request.caller, selection).await?;
         self.status_response(request, "config", rows, |row| row.address.to_string()).await
     }
 
@@ -36,7 +36,7 @@ impl ConfigStoreHandler {
         check_name("ip", address)?;
         let is_all = request.form.boolean("all").map_err(malformed)?.unwrap_or_default();
         let selection = ListenSelection::Address(address.into());
-        let mut rows = self.gateway.config_listens(request.caller, selection).await?;
+        let mut rows = self.configs.config_listens(request.caller, selection).await?;
         // As in Nacos, the default namespace is always included.
         let namespaces = [DEFAULT_NAMESPACE, self.namespace_of(request)];
         rows.retain(|row| is_all || namespaces.contains(&row.key.namespace()));
@@ -52,7 +52,7 @@ impl ConfigStoreHandler {
         rows: Vec<ListenStatus>,
         name_of: impl Fn(&ListenStatus) -> String + 'static,
     ) -> Result<HttpResponse, Refusal> {
-        let memory = self.gateway.reserve(TransferKind::Response, rows.len() * ROW_BYTES).await?;
+        let memory = self.configs.reserve(TransferKind::Response, rows.len() * ROW_BYTES).await?;
         let is_v1 = request.call.version() == ApiVersion::V1;
         let start = match is_v1 {
             true => r#"{"collectStatus":200,"lisentersGroupkeyStatus":{"#.to_owned(),

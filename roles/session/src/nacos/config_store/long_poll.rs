@@ -16,7 +16,8 @@ use rollcall_protocol::refusal::Refusal;
 use super::ConfigStoreHandler;
 use super::parameters::{gray_client, header};
 use super::responses::{text_response, uncached};
-use crate::gateway::{Gateway, HttpError};
+use crate::auth::ClientAuth;
+use crate::http_error::HttpError;
 use crate::nacos::http::{RoutedRequest, malformed};
 
 const TIMEOUT_HEADER: &str = "Long-Pulling-Timeout";
@@ -24,7 +25,7 @@ const TIMEOUT_HEADER: &str = "Long-Pulling-Timeout";
 impl ConfigStoreHandler {
     pub(super) async fn poll_configs(&self, request: &RoutedRequest<'_>) -> HttpResponse {
         self.begin_poll(request).await.unwrap_or_else(|refusal| {
-            let response = refuse(&self.gateway, request.caller.peer, refusal);
+            let response = refuse(&self.auth, request.caller.peer, refusal);
             if header(request, TIMEOUT_HEADER).is_none() {
                 return response;
             }
@@ -41,8 +42,8 @@ impl ConfigStoreHandler {
             .ok_or_else(|| malformed("parameter Listening-Configs is missing or invalid"))?;
         let client = gray_client(request);
         let compared =
-            self.gateway.compare_current_configs(None, request.caller, &client, &listened).await?;
-        let changed = self.gateway.changed_configs(&compared);
+            self.configs.compare_current_configs(None, request.caller, &client, &listened).await?;
+        let changed = self.configs.changed_configs(&compared);
         let Some(timeout) = header(request, TIMEOUT_HEADER) else {
             return Ok(short_poll_response(&changed, header(request, "Client-Version")));
         };
@@ -53,24 +54,23 @@ impl ConfigStoreHandler {
         let wait = long_poll::wait_of(timeout);
         let wait =
             wait.ok_or_else(|| malformed(format!("header {TIMEOUT_HEADER} must be a number")))?;
-        let poll = self.gateway.poll_configs(request.caller.peer.ip(), &compared)?;
-        let (gateway, peer) = (Rc::clone(&self.gateway), request.caller.peer);
+        let poll = self.configs.poll_configs(request.caller.peer.ip(), &compared)?;
+        let (auth, peer) = (Rc::clone(&self.auth), request.caller.peer);
         Ok(HttpBody::deferred(response(&[]), async move {
             Some(match poll.changes(wait).await {
                 Ok(changed) => response(&changed),
-                Err(refusal) => refuse(&gateway, peer, refusal),
+                Err(refusal) => refuse(&auth, peer, refusal),
             })
         }))
     }
 }
 
-fn refuse(gateway: &Gateway, peer: SocketAddr, refusal: Refusal) -> HttpResponse {
-    gateway.refuse(Protocol::NacosHttp, peer, &refusal);
+fn refuse(auth: &ClientAuth, peer: SocketAddr, refusal: Refusal) -> HttpResponse {
+    auth.refuse(Protocol::NacosHttp, peer, &refusal);
     let HttpError(status, message) = refusal.into();
     let mut response = text_response(status, redact_echo(&message));
     // A load balancer can then send the next poll to another node.
-    let close = HeaderValue::from_static("close");
-    response.headers_mut().insert(CONNECTION, close);
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     response
 }
 

@@ -7,7 +7,6 @@ use hyper::StatusCode;
 use rollcall_core::access::Protocol;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::GrayClient;
-use rollcall_meta_core::namespaces;
 use rollcall_protocol::nacos::config_store::{ConfigName, ConfigPublish};
 use rollcall_protocol::nacos::request::ServicePage;
 use rollcall_protocol::refusal::Refusal;
@@ -121,7 +120,7 @@ pub(super) fn gray_client(request: &RoutedRequest<'_>) -> GrayClient {
 impl ConfigStoreHandler {
     /// The namespace that a request means, however it spells that.
     pub(super) fn namespace_of<'a>(&self, request: &RoutedRequest<'a>) -> &'a str {
-        namespaces::resolve(&self.gateway.configs(), namespace(request))
+        self.configs.resolve_namespace(namespace(request))
     }
 
     /// Refuses a request that lacks a required parameter, for which v2 and v3 have their own code.
@@ -146,7 +145,7 @@ impl ConfigStoreHandler {
         let is_missing = |name: &&&str| request.form.raw(name).is_none_or(str::is_empty);
         let name = required.iter().find(is_missing)?;
         let refusal = malformed(format!("parameter {name} is required"));
-        self.gateway.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
+        self.auth.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
         let status = StatusCode::BAD_REQUEST;
         Some(match request.call.version() {
             ApiVersion::V1 => text_response(status, refusal.message),

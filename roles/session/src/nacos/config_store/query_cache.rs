@@ -14,7 +14,7 @@ use rollcall_protocol::support::transfer_memory::{
     ReservedBuffer, TransferKind, TransferMemory, TransferReservation,
 };
 
-use crate::gateway::off_core_if_large;
+use crate::transfers::off_core_if_large;
 
 /// The cache of one core.
 #[derive(Default)]

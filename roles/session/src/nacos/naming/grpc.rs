@@ -49,9 +49,9 @@ impl NamingHandler {
             true => StoredChange::Deregister(persistent),
             false => StoredChange::Register(persistent),
         };
-        let is_local =
-            !connection.is_forwarded.get() && self.gateway.is_local(&HeaderMap::new(), caller.peer);
-        self.gateway.store(caller, is_local, change).await
+        let is_local = !connection.is_forwarded.get()
+            && self.shared.auth.policy.is_local(&HeaderMap::new(), caller.peer);
+        self.shared.instances.store(caller, is_local, change).await
     }
 
     pub(in crate::nacos) fn subscribe(

@@ -20,7 +20,7 @@ impl NamingHandler {
         request: &FormRequest<'_>,
         endpoints: Endpoints,
     ) -> Result<NacosHttpResult, Refusal> {
-        let grant = request.authorize(&self.gateway, Permission::Subscribe)?;
+        let grant = request.authorize(&self.shared, Permission::Subscribe)?;
         let form = request.form;
         let clusters = form.value("clusters").or(form.value("clusterName"));
         let clusters = clusters.unwrap_or_default();
@@ -42,18 +42,19 @@ impl NamingHandler {
         request: &FormRequest<'_>,
         endpoints: Endpoints,
     ) -> Result<NacosHttpResult, Refusal> {
-        let grant = request.authorize(&self.gateway, Permission::Subscribe)?;
+        let grant = request.authorize(&self.shared, Permission::Subscribe)?;
         let requested = Instance::from_form(request.form).map_err(malformed)?;
-        let found = match self.gateway.instances_of(&grant, Some(address_of(&requested)?)).await {
+        let address = Some(address_of(&requested)?);
+        let found = match self.shared.instances.instances_of(&grant, address).await {
             Ok(listed) => {
                 let listed = listed.into_iter();
                 let listed = listed.filter(|it| it.instance.cluster == requested.cluster);
                 let newest = listed.max_by_key(|it| (it.instance.enabled, it.registered_ms));
                 match newest.map(|it| it.instance) {
                     // Only the list of an isolated node shows what its clients have deregistered.
-                    Some(instance) if instance.enabled && self.gateway.is_isolated() => {
+                    Some(it) if it.enabled && self.gateway.table().homes().is_isolated() => {
                         let list = self.whole_list(&grant, endpoints).await?;
-                        service_info::find_host(&list, &requested).map(|_| instance)
+                        service_info::find_host(&list, &requested).map(|_| it)
                     }
                     newest => newest,
                 }
@@ -102,7 +103,7 @@ impl NamingHandler {
         let form = Form::new([("namespaceId", namespace), ("serviceName", name)].into_iter());
         let service = NacosService::from_form(&form)?;
         let grant = self.authorize(caller, Permission::Subscribe, &service)?;
-        let listed = listed_instances(self.gateway.instances_of(&grant, None).await?);
+        let listed = listed_instances(self.shared.instances.instances_of(&grant, None).await?);
         let instances = listed.iter().map(|it| &it.instance);
         let statuses =
             instances.map(|it| format!("{}:{}_{}", it.ip_as_sent(), it.port, it.healthy));

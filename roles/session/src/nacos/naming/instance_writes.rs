@@ -1,4 +1,4 @@
-//! Maps the HTTP writes of instances onto the gateway: an ephemeral instance is a lease, a persistent
+//! Maps the HTTP writes of instances: an ephemeral instance is a lease, a persistent
 //! one is stored, and an update is an override.
 
 use std::ops::Deref;
@@ -51,7 +51,7 @@ impl NamingHandler {
             ..InstanceEdit::default()
         };
         let change = StoredChange::Edit(named_instance(request.form)?, edit);
-        request.store(&self.gateway, change).await?;
+        request.store(&self.shared, change).await?;
         Ok(NacosHttpResult::ok())
     }
 
@@ -77,11 +77,11 @@ impl NamingHandler {
         let named = named_instance(request.form)?;
         self.check_registration(&named.service, std::slice::from_ref(&named.instance), true)?;
         if !named.instance.ephemeral {
-            return request.store(&self.gateway, StoredChange::Register(named)).await;
+            return request.store(&self.shared, StoredChange::Register(named)).await;
         }
         let put = LeaseRequest::put_instance(self.id_of(&named.service), &named.instance);
         match self.gateway.lease(request.caller, put).await? {
-            LeaseReply::Renewed { .. } => self.gateway.refuse_if_cut_off(),
+            LeaseReply::Renewed { .. } => self.gateway.table().refuse_if_cut_off(),
             _ => Ok(()),
         }
     }
@@ -89,7 +89,7 @@ impl NamingHandler {
     pub(super) async fn deregister(&self, request: &FormRequest<'_>) -> Result<(), Refusal> {
         let named = named_instance(request.form)?;
         if !named.instance.ephemeral {
-            return request.store(&self.gateway, StoredChange::Deregister(named)).await;
+            return request.store(&self.shared, StoredChange::Deregister(named)).await;
         }
         let end = LeaseRequest::end_instance(self.id_of(&named.service), &named.instance);
         self.gateway.lease(request.caller, end).await.map(drop)
@@ -109,7 +109,7 @@ impl NamingHandler {
         let renewal = LeaseRequest::renew_instance(self.id_of(&service), &instance, registers);
         let (code, interval_ms) = match self.gateway.lease(request.caller, renewal).await? {
             LeaseReply::Registered { interval_ms } | LeaseReply::Renewed { interval_ms } => {
-                self.gateway.refuse_if_cut_off()?;
+                self.gateway.table().refuse_if_cut_off()?;
                 (HEARTBEAT_ACCEPTED, interval_ms)
             }
             LeaseReply::Ended | LeaseReply::Unknown => {
@@ -155,7 +155,7 @@ impl NamingHandler {
         if named.instance.ephemeral || edit == InstanceEdit::default() {
             return Ok(());
         }
-        match request.store(&self.gateway, StoredChange::Edit(named, edit)).await {
+        match request.store(&self.shared, StoredChange::Edit(named, edit)).await {
             Err(refusal) if is_not_found(&refusal) => Ok(()),
             stored => stored,
         }
@@ -172,7 +172,7 @@ impl NamingHandler {
         let (service, address) = (self.id_of(&named.service), address_of(&named.instance)?);
         let attempt = |may_precede| {
             let change = OverrideChange { may_precede, ..change.clone() };
-            self.gateway.change_override(request.caller, &service, address.clone(), change)
+            self.shared.instances.change_override(request.caller, &service, address.clone(), change)
         };
         let mut result = attempt(named.instance.ephemeral).await;
         if named.instance.ephemeral || !result.as_ref().is_err_and(is_not_found) {
@@ -180,7 +180,7 @@ impl NamingHandler {
         }
         // An empty edit fails unless the instance is stored.
         let exists = StoredChange::Edit(named.clone(), InstanceEdit::default());
-        match request.store(&self.gateway, exists).await {
+        match request.store(&self.shared, exists).await {
             Err(refusal) if is_not_found(&refusal) => return attempt(true).await,
             stored => stored?,
         }
@@ -206,7 +206,8 @@ impl NamingHandler {
         if gateway.lease(request.caller, renewal).await? == LeaseReply::Unknown {
             return Ok(());
         }
-        let listed = gateway.instances_of(&grant, Some(address_of(instance)?)).await?;
+        let listed =
+            self.shared.instances.instances_of(&grant, Some(address_of(instance)?)).await?;
         let own = listed.into_iter().filter(|it| {
             let owner = it.register_id.owner_tag();
             (owner.is_none() || owner == grant.owner_tag())

@@ -24,7 +24,7 @@ impl NamingHandler {
     ) -> Result<NacosHttpResult, Refusal> {
         let (caller, form) = (request.caller, request.form);
         let service = &self.id_of(&NacosService::from_form(form)?);
-        let listed = self.gateway.instances_to_override(caller, service).await?;
+        let listed = self.shared.instances.instances_to_override(caller, service).await?;
         let metadata = form.value("metadata");
         let metadata = metadata.ok_or_else(|| malformed("parameter metadata is missing"))?;
         let metadata = parse_metadata(metadata).map_err(malformed)?.into_iter();
@@ -47,7 +47,9 @@ impl NamingHandler {
         }
         let mut updated = Vec::new();
         for (address, description) in selected {
-            match self.gateway.change_override(caller, service, address, change.clone()).await {
+            let changed =
+                self.shared.instances.change_override(caller, service, address, change.clone());
+            match changed.await {
                 Ok(()) => updated.push(description),
                 Err(refusal) if refusal.kind == RefusalKind::NotFound => {}
                 Err(refusal) if refusal.kind == RefusalKind::Denied && named.is_empty() => {}

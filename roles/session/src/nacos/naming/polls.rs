@@ -79,7 +79,7 @@ impl NamingHandler {
             let reason = format!("too many polls in progress on one core: limit is {limit}; retry");
             return Err(Refusal::new(RefusalKind::Busy, reason));
         }
-        let response = self.gateway.expect_response();
+        let response = self.gateway.calls.expect_response();
         let ticket = response.ticket;
         if let Some(core) = core {
             self.pollers.forwarded.update(|count| count + 1);

@@ -40,7 +40,7 @@ impl ToolHandler {
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, ToolError> {
         let query = CatalogQuery::HasNamespace(id(request.form, "customNamespaceId")?);
-        let body = self.gateway.ask_catalog(request.caller, ToolApi::V2, query).await?;
+        let body = self.shared.queries.ask_catalog(request.caller, ToolApi::V2, query).await?;
         Ok(Wrapper::Result.body(body).await)
     }
 

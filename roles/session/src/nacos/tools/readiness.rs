@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 
 use hyper::StatusCode;
 use rollcall_base::messages::NodeReadiness;
-use rollcall_base::messages::control::CheckReadiness;
 use rollcall_protocol::nacos::tools::ToolApi;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde_json::json;
@@ -86,7 +85,7 @@ impl ToolHandler {
     }
 
     async fn readiness(&self) -> Result<NodeReadiness, Refusal> {
-        self.gateway.control.request(CheckReadiness).await.ok_or_else(|| {
+        self.shared.queries.readiness().await.ok_or_else(|| {
             Refusal::new(RefusalKind::Busy, "the node is too busy to respond; retry")
         })
     }

@@ -9,7 +9,7 @@ use rollcall_protocol::nacos::tools::ToolApi;
 use rollcall_protocol::refusal::Refusal;
 use serde_json::{Value, json};
 
-use crate::gateway::catalog_response;
+use crate::cluster_queries::catalog_response;
 
 /// What surrounds the data of a response.
 #[derive(Clone, Copy)]

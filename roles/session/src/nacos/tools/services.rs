@@ -30,7 +30,8 @@ impl ToolHandler {
         if api == ToolApi::V2 {
             page = page.at_most(V2_PAGE_SIZE_MAX);
         }
-        let (count, names) = self.gateway.list_services(request.caller, &group, page.end()).await?;
+        let (count, names) =
+            self.shared.queries.list_services(request.caller, &group, page.end()).await?;
         let field = request.call.field_name("doms", "services");
         let body = json!({"count": count, field: page.of(&names).collect::<Vec<_>>()});
         Ok(NacosHttpResult::json(body.to_string()))
@@ -44,10 +45,10 @@ impl ToolHandler {
         let service = NacosService::from_form(request.form).map_err(Refusal::from)?;
         let (caller, api) = (request.caller, ToolApi::of_path(request.path));
         if !caller.is_operator {
-            request.form_request().authorize(&self.gateway, Permission::Publish)?;
+            request.form_request().authorize(&self.shared, Permission::Publish)?;
         }
         let query = CatalogQuery::ExpectNew(service.id());
-        self.gateway.ask_catalog(caller, api, query).await?;
+        self.shared.queries.ask_catalog(caller, api, query).await?;
         Ok(self.edit_service(&request.form_request()).await?)
     }
 
@@ -58,7 +59,7 @@ impl ToolHandler {
         let service = NacosService::from_form(request.form)?.id();
         check_name("clusterName", request.form.value("clusterName").unwrap_or_default())?;
         let edit = SettingsEdit::from_form(request.form).map_err(malformed)?;
-        request.store(&self.gateway, StoredChange::EditSettings(service, edit)).await?;
+        request.store(&self.shared, StoredChange::EditSettings(service, edit)).await?;
         Ok(NacosHttpResult::ok())
     }
 
@@ -77,19 +78,19 @@ impl ToolHandler {
         &self,
         request: &FormRequest<'_>,
     ) -> Result<NacosHttpResult, ToolError> {
-        if let Ok(grant) = request.authorize(&self.gateway, Permission::Publish)
+        if let Ok(grant) = request.authorize(&self.shared, Permission::Publish)
             && self.has_instances(&grant).await?
         {
             let message = "the service still has instances; deregister them first";
             return Err(ToolErrorCode::ServiceNotEmpty.error(message));
         }
         let service = NacosService::from_form(request.form).map_err(Refusal::from)?;
-        request.store(&self.gateway, StoredChange::RemoveSettings(service.id())).await?;
+        request.store(&self.shared, StoredChange::RemoveSettings(service.id())).await?;
         Ok(NacosHttpResult::ok())
     }
 
     async fn has_instances(&self, grant: &Grant) -> Result<bool, Refusal> {
-        match self.gateway.instances_of(grant, None).await {
+        match self.shared.instances.instances_of(grant, None).await {
             Err(refusal) if refusal.kind == RefusalKind::TooLarge => Ok(true),
             listed => Ok(!listed?.is_empty()),
         }

@@ -59,7 +59,7 @@ impl ToolHandler {
             UserQuery::HasPermission(_) => Wrapper::Result,
             _ => Wrapper::of(api),
         };
-        let asked = UserRequest { query, right, policy: self.gateway.access.clone() };
+        let asked = UserRequest { query, right, policy: self.shared.auth.policy.clone() };
         let body = self.ask_catalog(request, CatalogQuery::Users(Box::new(asked))).await?;
         Ok(wrapper.body(body).await)
     }
@@ -71,7 +71,7 @@ impl ToolHandler {
         request: &RoutedRequest<'_>,
     ) -> Result<(), Refusal> {
         use UserOperation::{Bind, RemoveUser, Unbind};
-        let (form, guard) = (request.form, self.gateway.guard().borrow());
+        let (form, guard) = (request.form, self.shared.auth.guard.borrow());
         let own_name = guard.key_name(request.caller.principal.as_ref());
         let has_login = form.raw("password").is_some()
             && own_name.is_some_and(|own| form.raw("username") == Some(own));
@@ -95,10 +95,10 @@ impl ToolHandler {
         }
         // Anyone who has the signing key of Nacos can make such a token, and must not keep access after
         // that key is removed.
-        if self.gateway.has_nacos_token(&request.http.head, request.form) {
+        if self.shared.auth.has_nacos_token(&request.http.head, request.form) {
             return Err(Refusal::new(RefusalKind::Denied, NO_NACOS_TOKEN));
         }
-        let (guard, caller) = (self.gateway.guard().borrow(), request.caller);
+        let (guard, caller) = (self.shared.auth.guard.borrow(), request.caller);
         let is_own_password = operation == UserOperation::SetPassword
             && guard
                 .key_name(caller.principal.as_ref())

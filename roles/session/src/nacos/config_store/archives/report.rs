@@ -4,7 +4,7 @@ use bytes::Bytes;
 use rollcall_meta_core::config_store::ConfigKey;
 use serde::Serialize;
 
-use crate::gateway::ImportOutcome;
+use crate::config_store::ImportOutcome;
 
 #[derive(Serialize)]
 struct ImportResponse<'a> {

@@ -1,24 +1,26 @@
-//! Turns the credentials of gateway clients into callers.
+//! Turns the credentials of HTTP requests into callers, and issues login tokens.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use rollcall_base::http::access::{bearer, is_operator_certificate};
 use rollcall_base::http::browser::may_be_from_page;
+use rollcall_base::messages::ToControl;
 use rollcall_core::access::{Caller, Credential, Principal, Protocol};
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::{Preparation, RequestHead};
 use rollcall_io::tls::PeerCertificate;
-use rollcall_meta_core::auth::{AccessKeys, AdminRole, PasswordClaim};
+use rollcall_meta_core::auth::{AccessKeys, AdminRole, LoginLink, PasswordClaim};
 use rollcall_protocol::nacos::Form;
-use rollcall_protocol::nacos::credentials::{PresentedCredentials, is_nacos_token};
-use rollcall_protocol::refusal::Refusal;
+use rollcall_protocol::nacos::credentials::{OPEN_TOKEN, PresentedCredentials, is_nacos_token};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
-use super::{Gateway, GrpcClient};
+use super::ClientAuth;
 
-impl Gateway {
+impl ClientAuth {
     /// Whether any key may have a chosen password.
     pub(crate) fn has_passwords(&self) -> bool {
         self.guard.borrow().keys().has_passwords()
@@ -63,29 +65,11 @@ impl Gateway {
         let presented =
             (has_password || self.has_passwords()).then(|| self.http_credentials(head, form))?;
         let pair = presented.password.as_ref().map(|(name, given)| (&**name, &**given));
-        let bearer = presented.bearer.as_deref().filter(|it| !self.access.is_token(it));
+        let bearer = presented.bearer.as_deref().filter(|it| !self.policy.is_token(it));
         let pairs = pair.into_iter().chain(bearer.and_then(|it| it.split_once(':')));
         let guard = self.guard.borrow();
         let claims = pairs.filter_map(|(name, given)| claim_of(guard.keys(), name, given));
         self.node_guard().prepare_passwords(claims, peer.ip(), 0)
-    }
-
-    /// What a call of this size must wait for before [`Self::authenticate_call`].
-    pub(crate) fn prepare_call(
-        &self,
-        connection: &GrpcClient,
-        presented: &PresentedCredentials,
-        bytes: usize,
-    ) -> Option<Preparation> {
-        let (name, given) = presented.password.as_ref()?;
-        let (guard, identity) = (self.guard.borrow(), connection.identity.borrow());
-        if guard.needs_no_check(identity.principal(), Credential::Password(name, given)) {
-            return None;
-        }
-        let claim = claim_of(guard.keys(), name, given);
-        // The task of a small call takes more memory than its message.
-        let held_bytes = bytes.max(limits::NACOS_EARLY_CALL_BYTES_MAX);
-        self.node_guard().prepare_passwords(claim, connection.peer.ip(), held_bytes)
     }
 
     /// Authenticates an HTTP request. The first valid credential counts: access token, user name and
@@ -106,8 +90,8 @@ impl Gateway {
         // The admin token is accepted only in its header, whatever form it has.
         let given = bearer(&head.headers);
         let given =
-            given.filter(|&it| presented.bearer.as_deref() == Some(it) || self.access.is_token(it));
-        let key = given.filter(|it| !self.access.is_token(it));
+            given.filter(|&it| presented.bearer.as_deref() == Some(it) || self.policy.is_token(it));
+        let key = given.filter(|it| !self.policy.is_token(it));
         let key = key.and_then(|it| it.split_once(':'));
         let of_bearer = key.map(|(name, secret)| Credential::Password(name, secret));
         let key = key.filter(|(name, _)| guard.keys().find(name).is_some());
@@ -120,13 +104,13 @@ impl Gateway {
             }
         }
         let has_token = match given.filter(|_| key.is_none()) {
-            Some(given) => self.access.check_token(given, peer, !guard.is_open()),
+            Some(given) => self.policy.check_token(given, peer, !guard.is_open()),
             None => Ok(false),
         };
         let certificate = head.extensions.get::<Arc<PeerCertificate>>();
         let is_trusted = given.is_none()
             && (certificate.is_some_and(|it| is_operator_certificate(it))
-                || guard.is_open() && self.access.is_trusted(&head.headers, peer))
+                || guard.is_open() && self.policy.is_trusted(&head.headers, peer))
             && !may_be_from_page(head);
         let is_operator = has_token.map_err(Refusal::throttled)? || is_trusted;
         let principal = certificate.map(|it| Principal::certificate(&it.name));
@@ -137,7 +121,59 @@ impl Gateway {
         Ok(Caller { login: login.map(Arc::new), ..caller(principal, is_operator) })
     }
 
-    pub(super) fn authenticate(
+    /// Exchanges a user name and a secret or password for a token. Also returns the time within which
+    /// the client should log in again.
+    pub(crate) fn log_in(
+        &self,
+        peer: SocketAddr,
+        name: &str,
+        password: &str,
+    ) -> Result<(String, Duration), Refusal> {
+        let guard = self.guard.borrow();
+        let (keys, now_ms) = (guard.keys(), Clock::now().wall_ms);
+        let credential = Credential::Password(name, password);
+        if keys.is_provisional(name) {
+            let login =
+                self.node_guard().provisional_login(&guard, peer.ip(), credential, now_ms)?;
+            let token =
+                login.and_then(|it| keys.issue_provisional_token(name, it.generation?, now_ms));
+            let token = token.unwrap_or_else(|| OPEN_TOKEN.to_owned());
+            return Ok((token, limits::PROVISIONAL_TOKEN_REFRESH));
+        }
+        let born_ms = if let Some(claim) = keys.password_claim(name, password, now_ms) {
+            self.node_guard().check_password(&claim, peer.ip())?
+        } else {
+            let principal = self.authenticate(peer, credential)?;
+            principal.and_then(|_| keys.match_secret(name, password, now_ms))
+        };
+        if let Some(link) = born_ms.and_then(|it| self.missing_link(keys, name, password, it)) {
+            self.control.send(ToControl::LinkLogin(Box::new(link)));
+        }
+        let token = born_ms.and_then(|born_ms| keys.issue_token(name, born_ms, now_ms));
+        let wrong = "unknown user or wrong password; use an access key name as the user and its secret as the password";
+        let token = token.ok_or_else(|| Refusal::new(RefusalKind::Denied, wrong))?;
+        Ok((token, Duration::from_millis(limits::TOKEN_TTL_MS)))
+    }
+
+    /// Returns a link if a right password had provisional logins that its key does not cover.
+    fn missing_link(
+        &self,
+        keys: &AccessKeys,
+        name: &str,
+        password: &str,
+        born_ms: u64,
+    ) -> Option<LoginLink> {
+        let claim = keys.provisional_claim(name, password)?;
+        let password_id = keys.password_id(name, &self.node_guard().hash_to_link(&claim)?)?;
+        (!keys.find(name)?.has_generation(password_id)).then(|| LoginLink {
+            name: name.to_owned(),
+            born_ms,
+            password_id,
+            is_temporary: false,
+        })
+    }
+
+    fn authenticate(
         &self,
         peer: SocketAddr,
         credential: Credential<'_>,
@@ -145,61 +181,10 @@ impl Gateway {
         let established = &mut self.established.borrow_mut();
         self.node_guard().authenticate(&self.guard.borrow(), established, peer.ip(), credential)
     }
-
-    /// Records the certificate of a gRPC connection.
-    pub(crate) fn on_certificate(&self, connection: &GrpcClient, certificate: &PeerCertificate) {
-        let principal = Principal::certificate(&certificate.name);
-        connection.identity.borrow_mut().switch_to(principal);
-        let is_operator = is_operator_certificate(certificate);
-        connection.has_operator_certificate.set(is_operator);
-    }
-
-    /// Authenticates a gRPC call. A connection keeps its principal until it presents a valid
-    /// credential of another key, or another secret of its key.
-    pub(crate) fn authenticate_call(
-        &self,
-        connection: &GrpcClient,
-        presented: &PresentedCredentials,
-    ) -> Caller {
-        let (guard, peer) = (self.guard.borrow(), connection.peer);
-        let mut identity = connection.identity.borrow_mut();
-        let mut is_new_principal = false;
-        for credential in login_credentials(presented).filter(|_| !guard.is_open()) {
-            let is_checked = guard.needs_no_check(identity.principal(), credential)
-                || connection.login.borrow().is_last_token(credential)
-                    && guard.is_authenticated_as(identity.principal(), credential);
-            if is_checked {
-                break;
-            }
-            let (node_guard, before) = (self.node_guard(), identity.principal().cloned());
-            let checked =
-                node_guard.authenticate_connection(&guard, &mut identity, peer.ip(), credential);
-            // The call may still be allowed without the credential.
-            if let Err(throttled) = checked {
-                node_guard.refuse(Protocol::NacosGrpc, peer, &throttled);
-            }
-            is_new_principal |= identity.principal() != before.as_ref();
-            if guard.is_authenticated_as(identity.principal(), credential) {
-                break;
-            }
-        }
-        // A call that has waited can outlast the credential of its connection.
-        let principal = identity.principal().filter(|it| !guard.has_ended(it));
-        let login = self.track_login(connection, presented, principal, is_new_principal);
-        let login = login.filter(|it| !guard.has_ended(it));
-        let is_trusted = || match connection.is_forwarded.get() {
-            true => self.access.is_open,
-            false => self.access.is_trusted(&HeaderMap::new(), peer),
-        };
-        let is_operator = connection.has_operator_certificate.get()
-            || guard.admin_role(principal) >= AdminRole::Operate
-            || guard.is_open() && is_trusted();
-        Caller { login, is_operator, ..Caller::new(principal.cloned(), peer, Protocol::NacosGrpc) }
-    }
 }
 
 /// The token and then the password, as far as a request has them.
-pub(super) fn login_credentials(
+pub(crate) fn login_credentials(
     presented: &PresentedCredentials,
 ) -> impl Iterator<Item = Credential<'_>> {
     let token = presented.token.as_deref().map(Credential::Token);
@@ -209,7 +194,7 @@ pub(super) fn login_credentials(
 }
 
 /// The bcrypt work that a password needs, if any.
-fn claim_of(keys: &AccessKeys, name: &str, given: &str) -> Option<PasswordClaim> {
+pub(crate) fn claim_of(keys: &AccessKeys, name: &str, given: &str) -> Option<PasswordClaim> {
     if keys.is_provisional(name) {
         keys.provisional_claim(name, given)
     } else {

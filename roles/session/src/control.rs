@@ -1,5 +1,7 @@
 //! Requests from a core to the control executor, which can query other nodes and propose changes.
 
+mod permit;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -16,13 +18,13 @@ use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::CoreId;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
-use super::permit::{RequestPermit, RequestQueue};
+pub(crate) use permit::{RequestPermit, RequestQueue};
 
 /// The address under which requests wait that name no client.
 const NO_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// Queues messages for the control executor and matches its responses to the waiting requests.
-pub struct ControlClient {
+pub(crate) struct ControlClient {
     core: CoreId,
     wake_handle: WakeHandle,
     /// The requests that await a response, by request number.
@@ -63,7 +65,7 @@ impl Drop for WriteInProgress {
 }
 
 impl ControlClient {
-    pub(super) fn new(core: CoreId, wake_handle: WakeHandle) -> Self {
+    pub(crate) fn new(core: CoreId, wake_handle: WakeHandle) -> Self {
         Self {
             core,
             wake_handle,
@@ -78,17 +80,17 @@ impl ControlClient {
         }
     }
 
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.outgoing.borrow().is_empty()
     }
 
     /// Takes the messages that the worker must send to the control executor.
-    pub fn take_outgoing(&self) -> Vec<ToControl> {
+    pub(crate) fn take_outgoing(&self) -> Vec<ToControl> {
         self.outgoing.take()
     }
 
     /// Completes request `number` with the control executor's response.
-    pub fn on_response(&self, number: u32, response: Option<ControlResponse>) {
+    pub(crate) fn on_response(&self, number: u32, response: Option<ControlResponse>) {
         let waiting = self.pending.borrow_mut().remove(&number);
         if let Some(waiting) = waiting {
             // The caller may have stopped waiting.
@@ -126,7 +128,7 @@ impl ControlClient {
 
     /// Waits until this core has every setting that any node has acknowledged. Clients that wait at
     /// the same time share a barrier.
-    pub(super) async fn catch_up(&self, client: IpAddr) -> Result<(), Refusal> {
+    pub(crate) async fn catch_up(&self, client: IpAddr) -> Result<(), Refusal> {
         let asked_at = Clock::monotonic();
         let caught_up = async {
             let _turn = self.barriers.acquire(client).await.ok()?;
@@ -141,12 +143,12 @@ impl ControlClient {
     }
 
     /// Waits for a client's turn among the queries.
-    pub(super) async fn read_permit(&self, client: IpAddr) -> Result<RequestPermit, Refusal> {
+    pub(crate) async fn read_permit(&self, client: IpAddr) -> Result<RequestPermit, Refusal> {
         self.reads.acquire(client).await
     }
 
     /// Sends a client's change of config entries. Admission control limits those.
-    pub(super) async fn write_config<Q: ControlQuery>(
+    pub(crate) async fn write_config<Q: ControlQuery>(
         &self,
         request: Q,
     ) -> Result<Q::Response, Refusal> {
@@ -160,7 +162,7 @@ impl ControlClient {
     }
 
     /// Sends a request and awaits the response.
-    pub(super) async fn exchange<Q: ControlQuery>(
+    pub(crate) async fn exchange<Q: ControlQuery>(
         &self,
         permit: RequestPermit,
         request: Q,
@@ -201,7 +203,7 @@ impl ControlClient {
 }
 
 /// The refusal of a request that got no usable response.
-pub(super) fn no_response() -> Refusal {
+pub(crate) fn no_response() -> Refusal {
     Refusal::new(RefusalKind::Unavailable, "a node did not respond; retry")
 }
 

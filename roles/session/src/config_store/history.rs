@@ -9,9 +9,9 @@ use rollcall_protocol::nacos::config_store::ConfigName;
 use rollcall_protocol::refusal::Refusal;
 use rollcall_protocol::support::transfer_memory::{TransferKind, TransferReservation};
 
-use crate::gateway::Gateway;
+use super::ClientConfigs;
 
-impl Gateway {
+impl ClientConfigs {
     /// The versions of the entry `name` that `query` selects.
     pub(crate) async fn config_versions(
         &self,

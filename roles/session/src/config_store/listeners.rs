@@ -6,12 +6,11 @@ use std::collections::BTreeMap;
 use std::iter;
 use std::net::IpAddr;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_cluster::stats::Stats;
-use rollcall_core::access::{Caller, Guard, Principal};
+use rollcall_core::access::Caller;
 use rollcall_core::config_store::{ConfigListeners, ListenKey, ListenRequest, ListenerId};
 use rollcall_core::sdk_answers;
 use rollcall_io::clock::CoreClock;
@@ -25,22 +24,94 @@ use rollcall_protocol::nacos::config_store::{ConfigName, ListenedConfig, respons
 use rollcall_protocol::nacos::push_order::PushKind;
 use rollcall_protocol::refusal::Refusal;
 
+use super::ClientConfigs;
 use crate::gateway::{Gateway, GrpcClient};
 
-#[derive(Default)]
-pub(super) struct ListenerDriver {
+/// The listeners of all clients of one core. The worker has it, and a handler has only [`ClientConfigs`].
+pub(crate) struct ListenerDriver {
+    pub(super) gateway: Rc<Gateway>,
     table: RefCell<ConfigListeners>,
     /// The waiting long polls. Dropping a sender wakes its poll.
     polls: RefCell<BTreeMap<u64, oneshot::Sender<()>>>,
     last_poll: Cell<u64>,
     /// The last notification by its number. The listeners of a change share it.
     encoded: RefCell<Option<(u64, GrpcMessage)>>,
-    pushed_count: Cell<u64>,
-    retried_count: Cell<u64>,
-    polled_count: Cell<u64>,
+    counts: NotificationCounts,
+}
+
+#[derive(Default)]
+struct NotificationCounts {
+    pushed: Cell<u64>,
+    retried: Cell<u64>,
+    polled: Cell<u64>,
 }
 
 impl ListenerDriver {
+    pub(crate) fn new(gateway: Rc<Gateway>) -> Self {
+        let (table, polls, last_poll, encoded, counts) = Default::default();
+        Self { gateway, table, polls, last_poll, encoded, counts }
+    }
+
+    /// The table of this core's listeners.
+    pub(crate) fn table(&self) -> Ref<'_, ConfigListeners> {
+        self.table.borrow()
+    }
+
+    /// Changes the table, and delivers what becomes due.
+    pub(crate) fn update(&self, update: impl FnOnce(&mut ConfigListeners)) {
+        update(&mut self.table.borrow_mut());
+        let (ready, now) = (self.table.borrow_mut().take_ready(), CoreClock::monotonic());
+        for id in ready {
+            match id {
+                ListenerId::Stream(id) => {
+                    if let Some(connection) = self.gateway.grpc_client(id) {
+                        self.send_due(&connection, now);
+                    }
+                }
+                ListenerId::Poll(number) => drop(self.polls.borrow_mut().remove(&number)),
+            }
+        }
+    }
+
+    /// Notifies a client of every entry that it listens to, so that it listens again. Returns false if
+    /// there is none.
+    pub(crate) fn notify_all(&self, connection: &GrpcClient) -> bool {
+        /// No change has this number, so its acknowledgement is ignored.
+        const NO_CHANGE: u64 = 0;
+        let table = self.table.borrow();
+        let mut keys = table.listens_of(ListenerId::Stream(connection.id())).peekable();
+        let has_listens = keys.peek().is_some();
+        for key in keys.take_while(|_| connection.outbox.has_room()) {
+            connection.outbox.send(response::notification(NO_CHANGE, &key.name()), None);
+        }
+        has_listens
+    }
+
+    /// Ends all long polls, after the node has begun to ask its clients to move.
+    pub(crate) fn end_polls(&self) {
+        self.polls.take();
+    }
+
+    /// A slice of this core's listeners of an entry, after the first `skipped`.
+    pub(crate) fn list(&self, key: &ConfigKey, skipped: usize) -> ListenerList {
+        self.table.borrow().list(key, skipped, |id, row| {
+            if let Some(connection) = self.gateway.grpc_client(id) {
+                row.client =
+                    connection.client_info.borrow().client_version.clone().unwrap_or_default();
+                row.app = self.gateway.table().app(id).into();
+            }
+        })
+    }
+
+    /// Reports this core's config listeners and long polls in `stats`.
+    pub(crate) fn add_stats(&self, stats: &mut Stats) {
+        stats.config_listeners = self.table.borrow().listen_count() as u64;
+        stats.config_long_polls = self.polls.borrow().len() as u64;
+        stats.config_notifications_push = self.counts.pushed.get();
+        stats.config_notifications_retry = self.counts.retried.get();
+        stats.config_notifications_long_poll = self.counts.polled.get();
+    }
+
     pub(super) fn is_used(&self) -> bool {
         self.table.borrow().listen_count() > 0
     }
@@ -58,10 +129,8 @@ impl ListenerDriver {
             let (_, message) = encoded.get_or_insert_with(encode);
             connection.push_order.borrow_mut().on_push(PushKind::Config, number);
             connection.outbox.send(message.clone(), None);
-            let counter = match notification.is_retry {
-                true => &self.retried_count,
-                false => &self.pushed_count,
-            };
+            let NotificationCounts { pushed, retried, .. } = &self.counts;
+            let counter = if notification.is_retry { retried } else { pushed };
             counter.update(|count| count + 1);
         }
     }
@@ -69,7 +138,7 @@ impl ListenerDriver {
 
 /// A long poll that waits for a change. It stops listening when it is dropped.
 pub(crate) struct ConfigPoll {
-    gateway: Rc<Gateway>,
+    configs: Rc<ClientConfigs>,
     number: u64,
     woken: oneshot::Receiver<()>,
     /// The address of a client that may have newer content than this node.
@@ -83,71 +152,35 @@ impl ConfigPoll {
         if rt::timeout(timeout, &mut self.woken).await.is_some()
             && let Some(client) = self.unverified
         {
-            self.gateway.refuse_if_moving()?;
-            self.gateway.control.catch_up(client).await?;
+            self.configs.gateway.refuse_if_moving()?;
+            self.configs.control.catch_up(client).await?;
         }
-        let driver = &self.gateway.configs.listeners;
+        let driver = &self.configs.listeners;
         let (id, now) = (ListenerId::Poll(self.number), CoreClock::monotonic());
         let due = iter::from_fn(|| driver.table.borrow_mut().next_notification(id, now));
         let changed: Vec<_> = due.map(|it| it.key.name()).collect();
         if changed.is_empty() {
-            self.gateway.refuse_if_moving()?;
-            if self.gateway.configs().is_used() {
-                driver.table.borrow().check_listens(id, &self.gateway.guard.borrow())?;
+            self.configs.gateway.refuse_if_moving()?;
+            if self.configs.current().is_used() {
+                driver.table.borrow().check_listens(id, &self.configs.guard.borrow())?;
             }
         }
-        driver.polled_count.update(|count| count + changed.len() as u64);
+        driver.counts.polled.update(|count| count + changed.len() as u64);
         Ok(changed)
     }
 }
 
 impl Drop for ConfigPoll {
     fn drop(&mut self) {
-        let driver = &self.gateway.configs.listeners;
+        let driver = &self.configs.listeners;
         driver.polls.borrow_mut().remove(&self.number);
         driver.table.borrow_mut().close(ListenerId::Poll(self.number));
     }
 }
 
-impl Gateway {
-    /// The table of this core's listeners.
-    pub(crate) fn listener_table(&self) -> Ref<'_, ConfigListeners> {
-        self.configs.listeners.table.borrow()
-    }
-
-    /// Changes the table, and delivers what becomes due.
-    pub(crate) fn update_listeners(&self, update: impl FnOnce(&mut ConfigListeners)) {
-        let driver = &self.configs.listeners;
-        update(&mut driver.table.borrow_mut());
-        let (ready, now) = (driver.table.borrow_mut().take_ready(), CoreClock::monotonic());
-        for id in ready {
-            match id {
-                ListenerId::Stream(id) => {
-                    if let Some(connection) = self.grpc_client(id) {
-                        driver.send_due(&connection, now);
-                    }
-                }
-                ListenerId::Poll(number) => drop(driver.polls.borrow_mut().remove(&number)),
-            }
-        }
-    }
-
-    /// Checks a request to listen, and compares it with the entries. To miss no change, pass it on
-    /// without a wait.
-    fn compare_configs(
-        &self,
-        caller: &Caller,
-        client: &GrayClient,
-        listened: &[ListenedConfig],
-    ) -> Result<ListenRequest, Refusal> {
-        let request = self.listen_request(caller, client, listened)?;
-        if let Some(refusal) = &request.partial_refusal {
-            self.refuse(caller.protocol, caller.peer, refusal);
-        }
-        Ok(request)
-    }
-
-    /// Like [`Self::compare_configs`], but first catches up with the cluster if the client may be ahead.
+impl ClientConfigs {
+    /// Checks a request to listen, and compares it with the entries, after catching up with the cluster if
+    /// the client may be ahead. To miss no change, pass the result on without a wait.
     pub(crate) async fn compare_current_configs(
         &self,
         id: Option<ConnectId>,
@@ -155,15 +188,13 @@ impl Gateway {
         client: &GrayClient,
         listened: &[ListenedConfig],
     ) -> Result<ListenRequest, Refusal> {
-        let request = self.compare_configs(caller, client, listened)?;
-        let needs_barrier = || {
-            self.configs
-                .listeners
-                .table
-                .borrow()
-                .needs_barrier(id.map(ListenerId::Stream), &request)
-        };
-        if !self.table().homes().is_cluster() || !needs_barrier() {
+        let request = self.listen_request(caller, client, listened)?;
+        if let Some(refusal) = &request.partial_refusal {
+            self.gateway.auth.refuse(caller.protocol, caller.peer, refusal);
+        }
+        let needs_barrier =
+            || self.listeners.table.borrow().needs_barrier(id.map(ListenerId::Stream), &request);
+        if !self.gateway.table().homes().is_cluster() || !needs_barrier() {
             return Ok(request);
         }
         // A node that has meanwhile noticed that it is behind reports no change.
@@ -183,18 +214,17 @@ impl Gateway {
     ) -> Result<ListenRequest, Refusal> {
         let store = self.configs();
         let keys = listened.iter().filter_map(|it| ListenKey::of(&store, &it.name).ok());
-        self.configs.feed.listen(keys.map(|it| it.key));
-        ListenRequest::new(caller, client, listened, &self.guard.borrow(), &self.configs.current())
+        self.feed.listen(keys.map(|it| it.key));
+        ListenRequest::new(caller, client, listened, &self.guard.borrow(), &self.current())
     }
 
     /// The entries that the response to a request reports as changed.
     pub(crate) fn changed_configs(&self, request: &ListenRequest) -> Vec<ConfigName> {
-        self.configs.listeners.table.borrow().changes_for(request)
+        self.listeners.table.borrow().changes_for(request)
     }
 
     fn listen(&self, id: ListenerId, request: &ListenRequest) -> Result<(), Refusal> {
-        let mut table = self.configs.listeners.table.borrow_mut();
-        table.listen(id, request, &self.configs.store.borrow())
+        self.listeners.table.borrow_mut().listen(id, request, &self.store.borrow())
     }
 
     /// Notifies a gRPC connection of changes until it closes.
@@ -208,41 +238,26 @@ impl Gateway {
             return Ok(());
         }
         if sdk_answers::notifies_before_move(connection.sdk.get()) {
-            self.table().refuse_if_sent_away(connection.id())?;
+            self.gateway.table().refuse_if_sent_away(connection.id())?;
         }
         let id = ListenerId::Stream(connection.id());
         self.listen(id, request)?;
         // The setup may have arrived while the request waited.
-        self.update_listeners(|table| table.set_client(id, &connection.gray.borrow()));
+        self.listeners.update(|table| table.set_client(id, &connection.gray.borrow()));
         Ok(())
     }
 
     /// Records the address and the tag that a connection has declared.
     pub(crate) fn set_gray_client(&self, connection: &GrpcClient, client: GrayClient) {
-        self.update_listeners(|table| {
-            table.set_client(ListenerId::Stream(connection.id()), &client)
-        });
+        self.listeners
+            .update(|table| table.set_client(ListenerId::Stream(connection.id()), &client));
         connection.gray.replace(client);
-    }
-
-    /// Notifies a client of every entry that it listens to, so that it listens again. Returns false if
-    /// there is none.
-    pub(crate) fn notify_all_config_listens(&self, connection: &GrpcClient) -> bool {
-        /// No change has this number, so its acknowledgement is ignored.
-        const NO_CHANGE: u64 = 0;
-        let table = self.configs.listeners.table.borrow();
-        let mut keys = table.listens_of(ListenerId::Stream(connection.id())).peekable();
-        let has_listens = keys.peek().is_some();
-        for key in keys.take_while(|_| connection.outbox.has_room()) {
-            connection.outbox.send(response::notification(NO_CHANGE, &key.name()), None);
-        }
-        has_listens
     }
 
     pub(crate) fn unlisten_configs(&self, id: ConnectId, listened: &[ListenedConfig]) {
         let store = self.configs();
         let keys = listened.iter().filter_map(|it| ListenKey::of(&store, &it.name).ok());
-        self.update_listeners(|table| {
+        self.listeners.update(|table| {
             keys.for_each(|key| table.unlisten(ListenerId::Stream(id), &key));
         });
     }
@@ -253,79 +268,38 @@ impl Gateway {
         client: IpAddr,
         request: &ListenRequest,
     ) -> Result<ConfigPoll, Refusal> {
-        self.refuse_if_moving()?;
-        let driver = &self.configs.listeners;
+        self.gateway.refuse_if_moving()?;
+        let driver = &self.listeners;
         driver.last_poll.update(|last| last + 1);
         let (number, (sender, woken)) = (driver.last_poll.get(), oneshot::channel());
         self.listen(ListenerId::Poll(number), request)?;
         driver.polls.borrow_mut().insert(number, sender);
         Ok(ConfigPoll {
-            gateway: Rc::clone(self),
+            configs: Rc::clone(self),
             number,
             woken,
             unverified: (!request.changed().is_empty()).then_some(client),
         })
     }
 
-    /// Ends all long polls, after the node has begun to ask its clients to move.
-    pub(crate) fn end_config_polls(&self) {
-        self.configs.listeners.polls.take();
-    }
-
     pub(crate) fn on_config_acknowledged(&self, id: ConnectId, number: u64) {
-        self.update_listeners(|table| table.on_acknowledged(ListenerId::Stream(id), number));
+        self.listeners.update(|table| table.on_acknowledged(ListenerId::Stream(id), number));
     }
 
     /// Records the response to a query. `md5` is empty if the entry is missing.
     pub(crate) fn on_config_read(&self, connection: &GrpcClient, name: &ConfigName, md5: &str) {
         if sdk_answers::query_confirms_notification(connection.sdk.get()) {
-            let mut table = self.configs.listeners.table.borrow_mut();
-            table.on_read(
-                ListenerId::Stream(connection.id()),
-                name,
-                md5,
-                &self.configs.store.borrow(),
-            );
+            let mut table = self.listeners.table.borrow_mut();
+            table.on_read(ListenerId::Stream(connection.id()), name, md5, &self.store.borrow());
         }
     }
 
     /// Continues the notifications of a connection that has room again.
     pub(crate) fn resume_config_notifications(&self, connection: &GrpcClient) {
-        self.configs.listeners.send_due(connection, CoreClock::monotonic());
+        self.listeners.send_due(connection, CoreClock::monotonic());
     }
 
     pub(crate) fn close_config_listener(&self, id: ConnectId) {
-        let mut table = self.configs.listeners.table.borrow_mut();
-        table.close(ListenerId::Stream(id));
-    }
-
-    pub(in crate::gateway) fn set_config_login(
-        &self,
-        id: ConnectId,
-        guard: &Guard,
-        login: &Arc<Principal>,
-    ) {
-        self.update_listeners(|table| table.set_login(ListenerId::Stream(id), guard, login));
-    }
-
-    /// A slice of this core's listeners of an entry, after the first `skipped`.
-    pub fn config_listeners(&self, key: &ConfigKey, skipped: usize) -> ListenerList {
-        self.configs.listeners.table.borrow().list(key, skipped, |id, row| {
-            if let Some(connection) = self.grpc_client(id) {
-                row.client =
-                    connection.client_info.borrow().client_version.clone().unwrap_or_default();
-                row.app = self.table().app(id).into();
-            }
-        })
-    }
-
-    /// Reports this core's config listeners and long polls in `stats`.
-    pub fn add_config_stats(&self, stats: &mut Stats) {
-        let driver = &self.configs.listeners;
-        stats.config_listeners = driver.table.borrow().listen_count() as u64;
-        stats.config_long_polls = driver.polls.borrow().len() as u64;
-        stats.config_notifications_push = driver.pushed_count.get();
-        stats.config_notifications_retry = driver.retried_count.get();
-        stats.config_notifications_long_poll = driver.polled_count.get();
+        self.listeners.table.borrow_mut().close(ListenerId::Stream(id));
     }
 }

@@ -13,11 +13,10 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::auth::Permission::{self, ReadConfig, WriteConfig};
 use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey};
-use rollcall_meta_core::namespaces;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
-use super::ImportOutcome;
-use crate::gateway::{Gateway, off_core};
+use super::{ClientConfigs, ImportOutcome};
+use crate::transfers::off_core;
 
 /// A request to copy entries into one namespace.
 pub(crate) struct CloneRequest<'a> {
@@ -35,7 +34,7 @@ pub(crate) struct CloneItem {
     pub(crate) data_id: Option<String>,
 }
 
-impl Gateway {
+impl ClientConfigs {
     /// Removes the entries with these ids, if the caller may write all of them.
     pub(crate) async fn remove_configs(
         &self,
@@ -60,7 +59,7 @@ impl Gateway {
         let grant = self.config_grant(caller);
         self.guard.borrow().check_any_config(&grant, WriteConfig)?;
         let mut ids = IdSelection::new(request.items.iter().map(|it| it.id))?;
-        let _permit = self.configs.archives.acquire(caller.peer.ip()).await?;
+        let _permit = self.archives.acquire(caller.peer.ip()).await?;
         self.find_ids(caller, &grant, &[ReadConfig], &mut ids).await?;
         let targets = self.clone_targets(&grant, &request, ids)?;
         let (store, policy, now_ms) = (self.configs(), request.policy, Clock::now().wall_ms);
@@ -84,7 +83,7 @@ impl Gateway {
         request: &CloneRequest<'_>,
         mut found: IdSelection,
     ) -> Result<Vec<(ConfigKey, Arc<ConfigEntry>)>, Refusal> {
-        let namespace = namespaces::resolve(&self.configs(), request.namespace);
+        let namespace = self.resolve_namespace(request.namespace);
         let (mut targets, mut keys) = (Vec::new(), BTreeSet::new());
         for CloneItem { id, group, data_id } in &request.items {
             let Some(source) = found.take(*id) else {

@@ -2,38 +2,40 @@
 //! The worker machine decides when.
 
 use std::cell::RefCell;
-use std::net::SocketAddr;
 use std::rc::Rc;
 
 use rollcall_base::messages::control::FindClusterPorts;
 use rollcall_core::limits;
-use rollcall_core::persistent::probes::{ProbeNetworks, ProbePolicy, SkipReason};
+use rollcall_core::persistent::probes::{ProbeNetworks, ProbePolicy};
 use rollcall_core::persistent::{ListingEffect, Probe};
 use rollcall_core::worker::ProbeEvent;
 use rollcall_io::executor::rt;
 use rollcall_io::log_limit::LogLimiter;
 use rollcall_io::sockets::tcp_client;
-use rollcall_protocol::model::names::DataInfoId;
 
-use super::Gateway;
+use crate::control::ControlClient;
+use crate::gateway::Gateway;
 
 /// Probes the persistent instances of one core.
-pub struct StoredInstances {
+pub(crate) struct InstanceProbes {
     gateway: Rc<Gateway>,
+    control: Rc<ControlClient>,
     /// The results for the worker. Bounded by the limit on running probes, and one policy.
     events: RefCell<Vec<ProbeEvent>>,
     networks: ProbeNetworks,
-    log_limiter: LogLimiter,
+    skipped_log: LogLimiter,
+    no_room_log: LogLimiter,
 }
 
-impl StoredInstances {
-    pub(crate) fn new(gateway: Rc<Gateway>, networks: ProbeNetworks) -> Rc<Self> {
-        Rc::new(Self {
-            gateway,
-            events: RefCell::default(),
-            networks,
-            log_limiter: LogLimiter::new(limits::PROBE_LOG_LINES_MAX, limits::REFUSAL_LOG_INTERVAL),
-        })
+impl InstanceProbes {
+    pub(crate) fn new(
+        gateway: Rc<Gateway>,
+        control: Rc<ControlClient>,
+        networks: ProbeNetworks,
+    ) -> Rc<Self> {
+        let log = || LogLimiter::new(limits::PROBE_LOG_LINES_MAX, limits::REFUSAL_LOG_INTERVAL);
+        let (events, skipped_log, no_room_log) = (RefCell::default(), log(), log());
+        Rc::new(Self { gateway, control, events, networks, skipped_log, no_room_log })
     }
 
     pub(crate) fn has_events(&self) -> bool {
@@ -53,7 +55,7 @@ impl StoredInstances {
     pub(crate) fn fetch_policy(self: &Rc<Self>) {
         let this = Rc::clone(self);
         rt::spawn(async move {
-            let ports = this.gateway.control.request(FindClusterPorts).await;
+            let ports = this.control.request(FindClusterPorts).await;
             let networks = this.networks.clone();
             this.report(ProbeEvent::Policy(ports.map(|cluster| ProbePolicy { networks, cluster })));
         });
@@ -63,13 +65,22 @@ impl StoredInstances {
         match effect {
             ListingEffect::Probe(probe) => rt::spawn(Rc::clone(self).probe(probe)),
             ListingEffect::Skipped(service, address, reason) => {
-                self.log_skipped(&service, address, reason)
+                if let Some(unsaid) = self.skipped_log.allow() {
+                    let service = service.data_id();
+                    tracing::warn!(target: "rollcall::nacos::persistent", %address, service, %reason, unsaid, "persistent instance is not probed");
+                }
             }
             ListingEffect::HealthChanged(service, address, answers) => {
                 let service = service.data_id();
                 tracing::info!(target: "rollcall::nacos::persistent", %address, service, answers, "health of a persistent instance changed");
             }
-            ListingEffect::NoRoom(service) => self.log_no_room(&service),
+            ListingEffect::NoRoom(service) => {
+                if self.no_room_log.allow().is_some() {
+                    let service = service.data_id();
+                    let reason = "the list of the service is too large or has too many zones";
+                    tracing::warn!(target: "rollcall::nacos::persistent", reason, service, "cannot publish a persistent instance; retrying");
+                }
+            }
         }
     }
 
@@ -80,20 +91,5 @@ impl StoredInstances {
             None => tcp_client::probe_tcp(probe.address, timeout).await,
         };
         self.report(ProbeEvent::Finished(probe, result));
-    }
-
-    fn log_no_room(&self, service: &DataInfoId) {
-        if self.gateway.stored_log.allow().is_some() {
-            let service = service.data_id();
-            let reason = "the list of the service is too large or has too many zones";
-            tracing::warn!(target: "rollcall::nacos::persistent", reason, service, "cannot publish a persistent instance; retrying");
-        }
-    }
-
-    fn log_skipped(&self, service: &DataInfoId, address: SocketAddr, reason: SkipReason) {
-        if let Some(unsaid) = self.log_limiter.allow() {
-            let service = service.data_id();
-            tracing::warn!(target: "rollcall::nacos::persistent", %address, service, %reason, unsaid, "persistent instance is not probed");
-        }
     }
 }

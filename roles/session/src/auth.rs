@@ -1,34 +1,55 @@
-//! Maps the requests of gateway clients onto the guard.
+//! Decides who the Nacos, `/v1` and DNS clients of a core are and what they may do, and counts their refusals.
 
+mod credentials;
+
+use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use hyper::{Method, StatusCode};
 use rollcall_base::auth::node_guard::NodeGuard;
-use rollcall_core::access::{Caller, Grant, Protocol};
+use rollcall_base::http::access::AccessPolicy;
+use rollcall_core::access::{Caller, EstablishedKeys, Grant, Guard, KeyChange, Protocol};
 use rollcall_io::http::RequestHead;
 use rollcall_meta_core::auth::Permission;
 use rollcall_protocol::model::names::{DataInfoId, OwnerTag};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
-use super::Gateway;
-use super::http_error::HttpError;
+use crate::control::ControlClient;
+use crate::http_error::HttpError;
 use crate::permissions::SharedGuard;
 
-impl Gateway {
-    /// Whether the admin ports accept the host name of a request.
-    pub(crate) fn is_own_host(&self, head: &RequestHead) -> bool {
-        self.access.check_host(head).is_ok()
+pub(crate) use credentials::{claim_of, login_credentials};
+
+/// The access control of one core.
+pub struct ClientAuth {
+    /// The Bolt front end shares it.
+    pub guard: SharedGuard,
+    /// The policy of the admin ports, which also decides who is an operator here.
+    pub(crate) policy: AccessPolicy,
+    control: Rc<ControlClient>,
+    established: RefCell<EstablishedKeys>,
+    keys_version: Cell<u64>,
+    refused_count: Cell<u64>,
+}
+
+impl ClientAuth {
+    pub(crate) fn new(policy: AccessPolicy, control: Rc<ControlClient>) -> Self {
+        let guard = Rc::new(RefCell::new(Guard::new(policy.empty_keys())));
+        let (established, keys_version, refused_count) = Default::default();
+        Self { guard, policy, control, established, keys_version, refused_count }
     }
 
-    /// The guard of this core, which its Bolt front end shares.
-    pub fn guard(&self) -> &SharedGuard {
-        &self.guard
+    /// Checks further requests against these keys.
+    pub(crate) fn set_keys(&self, guard: &Guard) -> KeyChange {
+        self.keys_version.update(|version| version + 1);
+        KeyChange { before: self.guard.replace(guard.clone()), after: guard.clone() }
     }
 
     /// The throttle and the refusal counters of the node.
     pub fn node_guard(&self) -> &Arc<NodeGuard> {
-        &self.access.node_guard
+        &self.policy.node_guard
     }
 
     /// Checks the head of a request to a client API, on whichever port it arrived.
@@ -43,7 +64,7 @@ impl Gateway {
         let forbidden = |reason: &str| Err(HttpError(StatusCode::FORBIDDEN, reason.to_owned()));
         if protocol == Protocol::V1
             && !is_tls
-            && self.access.requires_tls_for_v1(&head.headers, peer)
+            && self.policy.requires_tls_for_v1(&head.headers, peer)
         {
             return forbidden(
                 "TLS is required: the /v1 API needs it while [tls] bolt, nacos or http is \"require\"",
@@ -56,7 +77,7 @@ impl Gateway {
         if ![Method::GET, Method::HEAD].contains(&head.method) {
             return forbidden("write requests from browsers are not allowed on this API");
         }
-        let checked = self.access.check_host(head);
+        let checked = self.policy.check_host(head);
         checked.map_err(|error| HttpError(error.status(), error.to_string()))
     }
 
@@ -93,6 +114,11 @@ impl Gateway {
     /// A number that changes whenever the access keys do.
     pub(crate) fn keys_version(&self) -> u64 {
         self.keys_version.get()
+    }
+
+    /// The number of malformed or refused requests.
+    pub(crate) fn refused(&self) -> u64 {
+        self.refused_count.get()
     }
 
     /// Counts a refused request and logs it, with a rate limit.

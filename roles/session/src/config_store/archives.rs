@@ -14,12 +14,13 @@ use rollcall_core::config_store::{ConfigOutcome, ImportPlan, ImportPolicy};
 use rollcall_io::clock::Clock;
 use rollcall_io::http::HttpBody;
 use rollcall_meta_core::auth::Permission;
-use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey};
+use rollcall_meta_core::config_store::ConfigKey;
 use rollcall_protocol::nacos::Form;
 use rollcall_protocol::refusal::Refusal;
 use rollcall_protocol::support::transfer_memory::{TransferKind, TransferReservation};
 
-use crate::gateway::{Gateway, off_core};
+use super::{ClientConfigs, FoundConfigs};
+use crate::transfers::off_core;
 
 /// The JSON around one name in the report of an import.
 const REPORT_ITEM_BYTES: usize = 32;
@@ -64,16 +65,16 @@ impl From<Refusal> for ImportFailure {
     }
 }
 
-impl Gateway {
-    /// A zip file of entries that the caller may read, which is compressed while it is sent.
+impl ClientConfigs {
+    /// A zip file of the entries that a search found, which is compressed while it is sent.
     pub(crate) async fn export_configs(
         &self,
         caller: &Caller,
-        entries: Vec<Arc<ConfigEntry>>,
+        found: FoundConfigs,
         format: ExportFormat,
     ) -> Result<HttpBody, Refusal> {
-        let permit = self.configs.archives.acquire(caller.peer.ip()).await?;
-        export_body(&self.transfer_memory, entries, format, Box::new(permit)).await
+        let permit = self.archives.acquire(caller.peer.ip()).await?;
+        export_body(&self.transfer_memory, found.entries, format, Box::new(permit)).await
     }
 
     /// Stores the entries of a zip file, if the caller may write all of them.
@@ -84,7 +85,7 @@ impl Gateway {
     ) -> Result<ImportOutcome, ImportFailure> {
         let (grant, permission) = (self.config_grant(caller), Permission::WriteConfig);
         self.guard.borrow().check_any_config(&grant, permission)?;
-        let _permit = self.configs.archives.acquire(caller.peer.ip()).await?;
+        let _permit = self.archives.acquire(caller.peer.ip()).await?;
         // An entry that only this node still has must not be reported as existing.
         if upload.policy != ImportPolicy::Overwrite {
             self.control.catch_up(caller.peer.ip()).await?;

@@ -11,7 +11,7 @@ use rollcall_io::executor::rt;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 /// Hands out a fixed number of permits, to the waiting client addresses in turn.
-pub(super) struct RequestQueue {
+pub(crate) struct RequestQueue {
     /// The kind of request, in the plural, for error messages.
     name: &'static str,
     free: Cell<usize>,
@@ -19,15 +19,15 @@ pub(super) struct RequestQueue {
 }
 
 /// The right to run one request. It passes to the next request on drop.
-pub(super) struct RequestPermit(Option<Rc<RequestQueue>>);
+pub(crate) struct RequestPermit(Option<Rc<RequestQueue>>);
 
 impl RequestQueue {
-    pub(super) fn new(name: &'static str, permits: usize) -> Rc<Self> {
+    pub(crate) fn new(name: &'static str, permits: usize) -> Rc<Self> {
         Rc::new(Self { name, free: Cell::new(permits), waiting: RefCell::default() })
     }
 
     /// Waits for a permit. Fails at once if the queue is full, or else after a timeout.
-    pub(super) async fn acquire(self: &Rc<Self>, client: IpAddr) -> Result<RequestPermit, Refusal> {
+    pub(crate) async fn acquire(self: &Rc<Self>, client: IpAddr) -> Result<RequestPermit, Refusal> {
         if let Some(free) = self.free.get().checked_sub(1) {
             self.free.set(free);
             return Ok(RequestPermit(Some(Rc::clone(self))));

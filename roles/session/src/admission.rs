@@ -12,12 +12,13 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 use rollcall_cluster::admission::{AdmissionControl, RequestSource, RequestTraits, WorkClass};
 use rollcall_io::clock::CoreClock;
+use rollcall_io::executor::WakeHandle;
 use rollcall_io::http::{HttpRequest, UnreadFor};
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::nacos::failure::CallType;
 use rollcall_protocol::support::address_key::AddressKey;
 
-use super::{Gateway, GrpcClient};
+use crate::gateway::GrpcClient;
 
 /// The admission control of one core.
 pub type SharedAdmission = Rc<RefCell<AdmissionControl<HeldRequest>>>;
@@ -52,42 +53,41 @@ pub struct HeldCall {
     pub(crate) message: Bytes,
 }
 
-impl Gateway {
-    /// Returns `None` if the request of an HTTP client may start at once. Otherwise it must await the
-    /// receiver, which fails if it is refused. The HTTP server limits the memory of its body.
-    pub(crate) fn await_turn(
-        &self,
-        request: &HttpRequest,
-        work: HttpWork,
-    ) -> Option<oneshot::Receiver<()>> {
-        let (HttpWork::Refusable(class)
-        | HttpWork::Unrefusable(class)
-        | HttpWork::Deregistration(class)) = work;
-        let traits = RequestTraits {
-            source: RequestSource::Address(AddressKey::exact(request.peer.ip())),
-            class,
-            is_deregistration: matches!(work, HttpWork::Deregistration(_)),
-            is_refusable: matches!(work, HttpWork::Refusable(_)),
-            bytes: 0,
-        };
-        let mut requests = self.requests.borrow_mut();
-        let unread = request
-            .head
-            .extensions
-            .get::<UnreadFor>()
-            .map(|it| it.0)
-            .filter(|_| class != WorkClass::Read);
-        if unread.is_some_and(|it| requests.refuse_if_late(traits, it)) {
-            let (_, refused) = oneshot::channel();
-            return Some(refused);
-        }
-        if requests.try_start(class) {
-            return None;
-        }
-        let (sender, started) = oneshot::channel();
-        let arrived_at = CoreClock::monotonic() - unread.unwrap_or_default();
-        drop(requests.hold(arrived_at, traits, HeldRequest::Task(sender)));
-        self.wake_handle.wake_if_asleep();
-        Some(started)
+/// Returns `None` if the request of an HTTP client may start at once. Otherwise it must await the
+/// receiver, which fails if it is refused. The HTTP server limits the memory of its body.
+pub(crate) fn await_turn(
+    requests: &SharedAdmission,
+    wake_handle: &WakeHandle,
+    request: &HttpRequest,
+    work: HttpWork,
+) -> Option<oneshot::Receiver<()>> {
+    let (HttpWork::Refusable(class)
+    | HttpWork::Unrefusable(class)
+    | HttpWork::Deregistration(class)) = work;
+    let traits = RequestTraits {
+        source: RequestSource::Address(AddressKey::exact(request.peer.ip())),
+        class,
+        is_deregistration: matches!(work, HttpWork::Deregistration(_)),
+        is_refusable: matches!(work, HttpWork::Refusable(_)),
+        bytes: 0,
+    };
+    let mut requests = requests.borrow_mut();
+    let unread = request
+        .head
+        .extensions
+        .get::<UnreadFor>()
+        .map(|it| it.0)
+        .filter(|_| class != WorkClass::Read);
+    if unread.is_some_and(|it| requests.refuse_if_late(traits, it)) {
+        let (_, refused) = oneshot::channel();
+        return Some(refused);
     }
+    if requests.try_start(class) {
+        return None;
+    }
+    let (sender, started) = oneshot::channel();
+    let arrived_at = CoreClock::monotonic() - unread.unwrap_or_default();
+    drop(requests.hold(arrived_at, traits, HeldRequest::Task(sender)));
+    wake_handle.wake_if_asleep();
+    Some(started)
 }

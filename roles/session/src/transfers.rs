@@ -1,24 +1,8 @@
-//! Memory and threads for requests and responses that are too large for a data core.
+//! Threads for requests and responses that are too large for a data core.
 
-use rollcall_base::config_store::transfer::no_memory;
 use rollcall_core::limits;
-use rollcall_io::buffer_budget::reserve_transfer;
 use rollcall_io::executor::rt;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
-use rollcall_protocol::support::transfer_memory::{TransferKind, TransferReservation};
-
-use super::Gateway;
-
-impl Gateway {
-    /// Waits until the node has this much memory for a transfer.
-    pub(crate) async fn reserve(
-        &self,
-        kind: TransferKind,
-        bytes: usize,
-    ) -> Result<TransferReservation, Refusal> {
-        reserve_transfer(&self.transfer_memory, kind, bytes).await.ok_or_else(no_memory)
-    }
-}
 
 /// Runs work on a thread of its own. The caller's reservation or permit bounds their number.
 pub(crate) async fn off_core<T: Send + 'static>(

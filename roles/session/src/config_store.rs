@@ -1,5 +1,6 @@
-//! Reads, searches and writes of config entries, from any core. Each checks the guard.
+//! Reads, searches and writes of config entries, from any core.
 //!
+//! The store is private to this module. A handler gets an entry only from a method that checks its caller.
 //! Reads use this node's replica, so they need no leader. The control executor carries out writes.
 
 mod archives;
@@ -12,69 +13,86 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_base::config_store::feed::ConfigStoreFeed;
+use rollcall_base::config_store::transfer::no_memory;
 use rollcall_base::messages::ClientConfigWrite;
 use rollcall_base::messages::control::{ListConfigListens, WriteConfig};
 use rollcall_core::access::{Caller, ConfigGrant};
 use rollcall_core::config_store::{
-    self, ChosenVersion, ConfigOutcome, ConfigSearch, ListenSelection, ListenStatus,
+    self, ChosenVersion, ConfigFilter, ConfigOutcome, ConfigSearch, ListenSelection, ListenStatus,
 };
 use rollcall_core::limits;
+use rollcall_io::buffer_budget::reserve_transfer;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigStore, GrayClient, KeptAttributes,
 };
+use rollcall_meta_core::namespaces;
 use rollcall_protocol::nacos::config_store::{ConfigName, ConfigPublish};
 use rollcall_protocol::nacos::request::ServicePage;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
-use rollcall_protocol::support::transfer_memory::{TransferKind, TransferReservation};
+use rollcall_protocol::support::transfer_memory::{
+    TransferKind, TransferMemory, TransferReservation,
+};
 
-use super::permit::RequestQueue;
-use super::{Gateway, off_core_if_large};
-use listeners::ListenerDriver;
+use crate::control::{ControlClient, RequestQueue};
+use crate::gateway::Gateway;
+use crate::permissions::SharedGuard;
+use crate::transfers::off_core_if_large;
 
 pub(crate) use archives::{ImportFailure, ImportOutcome, ImportUpload};
 pub(crate) use by_id::{CloneItem, CloneRequest};
+pub(crate) use listeners::ListenerDriver;
 
-/// The config entries as one core serves them.
-pub(super) struct ServedConfigs {
+/// The memory of a key with names of the usual length.
+const KEY_BYTES: usize = 2 * size_of::<ConfigKey>();
+
+/// The config entries as one core serves them to its clients.
+pub(crate) struct ClientConfigs {
     feed: Arc<ConfigStoreFeed>,
     /// The version that this core has seen last.
     store: RefCell<Arc<ConfigStore>>,
-    listeners: ListenerDriver,
+    guard: SharedGuard,
+    control: Rc<ControlClient>,
+    gateway: Rc<Gateway>,
+    listeners: Rc<ListenerDriver>,
+    /// The node's memory for large requests and responses.
+    pub(crate) transfer_memory: Arc<TransferMemory>,
     /// The content of the writes that wait or run.
     write_bytes: Cell<usize>,
     archives: Rc<RequestQueue>,
 }
 
-impl ServedConfigs {
-    pub(super) fn new(feed: Arc<ConfigStoreFeed>) -> Self {
-        Self {
-            feed,
-            store: RefCell::default(),
-            listeners: ListenerDriver::default(),
-            write_bytes: Cell::default(),
-            archives: RequestQueue::new(
-                "exports and imports",
-                limits::CONFIG_ARCHIVES_PER_CORE_MAX,
-            ),
-        }
-    }
-
-    fn current(&self) -> Ref<'_, Arc<ConfigStore>> {
-        if let Some(store) = self.feed.take() {
-            self.store.replace(store);
-        }
-        self.store.borrow()
-    }
-}
-
-/// One page of the entries that a search found.
+/// One page of the entries that a search found. Its caller may read them.
 pub(crate) struct FoundConfigs {
     /// The number of entries on all pages.
     pub(crate) count: usize,
-    pub(crate) entries: Vec<Arc<ConfigEntry>>,
+    entries: Vec<Arc<ConfigEntry>>,
+}
+
+impl FoundConfigs {
+    pub(crate) fn has_several_namespaces(&self) -> bool {
+        let ends = [self.entries.first(), self.entries.last()];
+        let [first, last] = ends.map(|it| it.map(|it| it.key().namespace()));
+        first != last
+    }
+}
+
+/// Only the keys of such a page, so that a slow reader keeps no replaced content in memory.
+pub(crate) struct FoundKeys {
+    configs: Rc<ClientConfigs>,
+    /// The number of entries on all pages.
+    pub(crate) count: usize,
+    keys: Vec<ConfigKey>,
+    _memory: TransferReservation,
+}
+
+impl FoundKeys {
+    /// Each entry as it is when its turn comes, unless it has been removed.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = Arc<ConfigEntry>> {
+        self.keys.iter().filter_map(|key| self.configs.current().get(key).cloned())
+    }
 }
 
 /// Counts the content of a write until it is dropped.
@@ -100,16 +118,62 @@ impl Drop for ReservedBytes<'_> {
     }
 }
 
-impl Gateway {
-    /// A stable view of all entries. The caller must check the guard before it reveals one.
-    pub(crate) fn configs(&self) -> Arc<ConfigStore> {
-        Arc::clone(&self.configs.current())
+impl ClientConfigs {
+    pub(crate) fn new(
+        feed: Arc<ConfigStoreFeed>,
+        transfer_memory: Arc<TransferMemory>,
+        control: Rc<ControlClient>,
+        listeners: Rc<ListenerDriver>,
+    ) -> Self {
+        let archives_max = limits::CONFIG_ARCHIVES_PER_CORE_MAX;
+        Self {
+            feed,
+            store: RefCell::default(),
+            guard: Rc::clone(&listeners.gateway.auth.guard),
+            control,
+            gateway: Rc::clone(&listeners.gateway),
+            listeners,
+            transfer_memory,
+            write_bytes: Cell::default(),
+            archives: RequestQueue::new("exports and imports", archives_max),
+        }
+    }
+
+    fn current(&self) -> Ref<'_, Arc<ConfigStore>> {
+        if let Some(store) = self.feed.take() {
+            self.store.replace(store);
+        }
+        self.store.borrow()
+    }
+
+    /// A stable view of all entries. Check the guard before revealing one.
+    fn configs(&self) -> Arc<ConfigStore> {
+        Arc::clone(&self.current())
+    }
+
+    /// The namespace that a client means by an id, which may be an alias.
+    pub(crate) fn resolve_namespace<'a>(&self, given: &'a str) -> &'a str {
+        namespaces::resolve(&self.current(), given)
+    }
+
+    /// The key that a client means by a name.
+    pub(crate) fn resolve_key(&self, name: &ConfigName) -> Result<ConfigKey, Refusal> {
+        config_store::key_in(&self.current(), name)
+    }
+
+    /// Waits until the node has this much memory for a transfer.
+    pub(crate) async fn reserve(
+        &self,
+        kind: TransferKind,
+        bytes: usize,
+    ) -> Result<TransferReservation, Refusal> {
+        reserve_transfer(&self.transfer_memory, kind, bytes).await.ok_or_else(no_memory)
     }
 
     /// Serves the entries that the control executor has sent through the channel.
     pub(crate) fn set_configs(&self, store: &Arc<ConfigStore>) {
-        self.configs.feed.on_received(self.configs.listeners.is_used());
-        self.configs.store.replace(Arc::clone(store));
+        self.feed.on_received(self.listeners.is_used());
+        self.store.replace(Arc::clone(store));
     }
 
     /// The grant of a caller. Call it before any wait, while the keys are those that authenticated
@@ -124,7 +188,7 @@ impl Gateway {
         permission: Permission,
         name: &ConfigName,
     ) -> Result<ConfigKey, Refusal> {
-        let key = config_store::key_in(&self.configs.current(), name)?;
+        let key = self.resolve_key(name)?;
         self.guard.borrow().check_config(grant, permission, &key)?;
         Ok(key)
     }
@@ -136,7 +200,7 @@ impl Gateway {
         name: &ConfigName,
         gray_name: &str,
     ) -> Result<Option<Arc<ConfigEntry>>, Refusal> {
-        let store = self.configs.current();
+        let store = self.current();
         let key = self.readable_key(&store, grant, name)?;
         Ok(store.read(|it| it.find((&key, gray_name)).cloned())?)
     }
@@ -149,7 +213,7 @@ impl Gateway {
         client: &GrayClient,
         tag: &str,
     ) -> Result<Option<ChosenVersion>, Refusal> {
-        let store = self.configs.current();
+        let store = self.current();
         let key = self.readable_key(&store, grant, name)?;
         Ok(store.read(|it| ChosenVersion::of(it, &key, client, tag))?)
     }
@@ -200,6 +264,24 @@ impl Gateway {
         Ok(FoundConfigs { count, entries })
     }
 
+    /// Like [`Self::search_configs`], for a page that is sent slowly.
+    pub(crate) async fn search_keys(
+        self: &Rc<Self>,
+        caller: &Caller,
+        filter: ConfigFilter<'_>,
+        page: ServicePage,
+    ) -> Result<FoundKeys, Refusal> {
+        let search = ConfigSearch::new(filter)?;
+        let found = self.search_configs(caller, &search, |_| true, page).await?;
+        let memory = self.reserve(TransferKind::Response, found.entries.len() * KEY_BYTES).await?;
+        let mut keys = Vec::with_capacity(found.entries.len());
+        for slice in found.entries.chunks(limits::CONFIG_SEARCH_SLICE_BYTES / KEY_BYTES) {
+            keys.extend(slice.iter().map(|it| it.key().clone()));
+            rt::yield_now().await;
+        }
+        Ok(FoundKeys { configs: Rc::clone(self), count: found.count, keys, _memory: memory })
+    }
+
     /// The selected listens of the whole cluster, for the entries that the caller may read.
     pub(crate) async fn config_listens(
         &self,
@@ -239,7 +321,7 @@ impl Gateway {
             self.check_new_name(&key)?;
         }
         let (bytes, kept) = (publish.content.len(), config_store::kept_by(&publish));
-        let _reserved = ReservedBytes::new(&self.configs.write_bytes, bytes)?;
+        let _reserved = ReservedBytes::new(&self.write_bytes, bytes)?;
         let memory = self.reserve(TransferKind::Write, limits::TRANSFER_COPIES * bytes).await?;
         let now_ms = Clock::now().wall_ms;
         let command =
@@ -251,7 +333,7 @@ impl Gateway {
     /// Applies the narrower rules of Nacos to the name of an entry that does not exist.
     fn check_new_name(&self, key: &ConfigKey) -> Result<(), Refusal> {
         if let Err(error) = key.check_strict()
-            && self.configs.current().get(key).is_none()
+            && self.current().get(key).is_none()
         {
             let message = format!("{error}, unless [nacos] check_names is false");
             return Err(Refusal::new(RefusalKind::Malformed, message));
@@ -273,7 +355,7 @@ impl Gateway {
             return Ok(None);
         };
         let bytes = stored.content().len();
-        let _reserved = ReservedBytes::new(&self.configs.write_bytes, bytes)?;
+        let _reserved = ReservedBytes::new(&self.write_bytes, bytes)?;
         let memory = self.reserve(TransferKind::Write, limits::TRANSFER_COPIES * bytes).await?;
         let (command, kept) =
             config_store::annotate_command(&stored, description, tags, Clock::now().wall_ms)?;
