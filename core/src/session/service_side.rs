@@ -13,6 +13,7 @@ mod degraded;
 mod failover;
 mod interests;
 mod list_requests;
+mod list_source;
 mod overrides;
 mod pinned;
 mod prefetch;

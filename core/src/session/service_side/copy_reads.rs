@@ -15,6 +15,7 @@ use rollcall_protocol::model::publisher::{self, Publishers};
 use rollcall_protocol::model::version::DatumVersion;
 
 use super::interests::{ListRules, QueriedList};
+use super::list_source::{ListSource, QueryStage};
 use super::reads::Lookup;
 use super::{ServiceHandler, prefetch};
 use crate::data::Data;
@@ -24,7 +25,7 @@ use crate::limits;
 #[derive(Debug, Default)]
 pub(super) struct CopyReads {
     /// Those that wait for the shard, until the end of the turn.
-    queued: Vec<Lookup>,
+    pub(super) queued: Vec<Lookup>,
     /// Those that wait for an owner, oldest first.
     checks: BTreeMap<Token, CopyCheck>,
     last_token: u64,
@@ -59,18 +60,6 @@ impl CopyReads {
 }
 
 impl ServiceHandler<'_> {
-    pub(super) fn read_copy(&mut self, lookup: Lookup) {
-        let (me, silent) = (self.context.identity.me.node, &self.side.reads.silent_peers);
-        let has_checkable_copy = self.side.cluster.as_ref().is_none_or(|cluster| {
-            let row = cluster.table.row(cluster.table.slot_of(&lookup.service));
-            row.owner == me || row.has_replica_on(me) && !silent.contains(&row.owner)
-        });
-        if has_checkable_copy && self.side.has_joined(self.context) {
-            return self.side.copy_reads.queued.push(lookup);
-        }
-        self.answer_lookup(&lookup, None);
-    }
-
     /// Has the copies of the queued lookups checked, and gives up the checks that are late.
     pub(in crate::session) fn serve_copy_reads(&mut self, shard: &Data) {
         let now = self.now.monotonic;
@@ -83,7 +72,7 @@ impl ServiceHandler<'_> {
         let mut queued = std::mem::take(&mut self.side.copy_reads.queued);
         for lookup in queued.drain(..) {
             let datum = shard.owners_datum(&lookup.service).filter(|it| is_short(it.publishers()));
-            let Some(datum) = datum.filter(|_| !self.needs_subscription(&lookup.service)) else {
+            let Some(datum) = datum else {
                 self.answer_lookup(&lookup, None);
                 continue;
             };
@@ -110,12 +99,13 @@ impl ServiceHandler<'_> {
         let service = &lookup.service;
         // A refresh gets a time that the next list must exceed, which takes a watched service.
         let is_refresh = lookup.list.is_refresh;
-        if !is_current || is_refresh && is_overtaken || self.needs_subscription(service) {
+        if !is_current || is_refresh && is_overtaken {
             return self.answer_lookup(&lookup, None);
         }
-        // The client may have got a later version from the view.
-        if self.side.interests.is_watched(service) {
-            return self.read_cache(&lookup);
+        match self.side.list_source(self.context, service, QueryStage::Checked) {
+            ListSource::CheckedCopy => {}
+            ListSource::View => return self.read_cache(&lookup),
+            _ => return self.answer_lookup(&lookup, None),
         }
         prefetch::texts_of(&publishers);
         let is_cached = !is_overtaken && (is_refresh || self.side.interests.admits_queried());
@@ -143,15 +133,6 @@ impl ServiceHandler<'_> {
             self.perform_interest_actions(None);
         }
         self.answer_lookup(&lookup, Some(body));
-    }
-
-    /// Whether consumers may get anything else than the owner's current list.
-    fn needs_subscription(&self, service: &DataInfoId) -> bool {
-        let side = &*self.side;
-        side.degraded.slots.contains(service)
-            || side.refreshes.contains(service)
-            || side.pinned.is_active()
-            || side.failover_centers.iter().any(|it| it.is_failover_for(service))
     }
 }
 

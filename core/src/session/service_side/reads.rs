@@ -18,6 +18,7 @@ use rollcall_protocol::model::version::DatumVersion;
 
 use super::ServiceHandler;
 use super::interests::WaitingRead;
+use super::list_source::{ListSource, QueryStage};
 use crate::limits;
 use crate::query::topic::TopicKey;
 use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, ListLookup, ToSocket};
@@ -127,21 +128,13 @@ impl ServiceHandler<'_> {
         {
             cluster.request_copies(&service, fallback);
         }
-        // A degraded list shows a change before its client is answered.
-        let follows_owner = self.side.interests.is_watched(&service)
-            && !self.side.degraded.slots.contains(&service);
         let written = match kind {
-            BarrierKind::Lookup(lookup) if lookup.is_pinned => {
-                let topic = TopicKey { data_info_id: service, projection: lookup.projection };
-                return self.side.pinned.look_up(core, number, topic);
+            BarrierKind::Lookup(list) => {
+                return self.on_lookup(Lookup { core, number, service, list });
             }
-            BarrierKind::Lookup(lookup) if !follows_owner => {
-                return self.read_copy(Lookup { core, number, service, list: lookup });
-            }
-            BarrierKind::Lookup(lookup) => {
-                return self.read_cache(&Lookup { core, number, service, list: lookup });
-            }
-            _ if !follows_owner => Some(DatumVersion::UNKNOWN),
+            _ if !self.side.interests.is_watched(&service) => Some(DatumVersion::UNKNOWN),
+            // A degraded list shows a change before its client is answered.
+            _ if self.side.degraded.slots.contains(&service) => Some(DatumVersion::UNKNOWN),
             BarrierKind::Read(_) => self.side.reads.written_version(now, &service),
             BarrierKind::Write => {
                 self.side.reads.record_write(now, service.clone());
@@ -163,6 +156,23 @@ impl ServiceHandler<'_> {
         let (token, until) = (Token(reads.last_token), now + limits::READ_BARRIER_TIMEOUT);
         reads.requests.insert(token, VersionRequest { until, core, number, kind });
         self.send_to_owner(ToData::Version { data_info_id: service, token });
+    }
+
+    #[inline]
+    fn on_lookup(&mut self, lookup: Lookup) {
+        let stage = if lookup.list.is_pinned { QueryStage::Stopped } else { QueryStage::Arrived };
+        match self.side.list_source(self.context, &lookup.service, stage) {
+            ListSource::View => self.read_cache(&lookup),
+            ListSource::CheckedCopy => self.side.copy_reads.queued.push(lookup),
+            ListSource::Pinned => {
+                let Lookup { core, number, service: data_info_id, list } = lookup;
+                let topic = TopicKey { data_info_id, projection: list.projection };
+                self.side.pinned.look_up(core, number, topic);
+            }
+            ListSource::Degraded | ListSource::Remote | ListSource::OwnerOrReplica => {
+                self.answer_lookup(&lookup, None)
+            }
+        }
     }
 
     /// Answers a lookup with the cached body of a service that follows its owner, if a read may return that.
