@@ -34,7 +34,7 @@ const LEFT_BY_TOOLS: [&str; 6] =
 /// The crates that `core` is built on. A crate that may import `core` may import these too.
 const BELOW_CORE: &[&str] = &["protocol", "client-core", "cluster", "meta-core"];
 /// Which crates of ours a crate may import, without their prefix `rollcall-`.
-const IMPORTS: [(&str, &[&str]); 14] = [
+const IMPORTS: [(&str, &[&str]); 16] = [
     ("core/protocol", &[]),
     ("core/client", &["protocol"]),
     ("core/cluster", &["protocol"]),
@@ -46,8 +46,10 @@ const IMPORTS: [(&str, &[&str]); 14] = [
     ("roles/import", &["core", "io", "base"]),
     ("roles/session", &["core", "io", "base"]),
     ("roles/admin", &["core", "io", "base", "raft"]),
-    ("roles/node", &["core", "io", "base", "raft", "session", "admin"]),
-    ("roles", &["core", "io", "base", "raft", "import", "session", "admin", "node"]),
+    ("roles/console", &["core", "io", "base", "admin"]),
+    ("roles/admin-server", &["core", "io", "base", "raft", "admin", "console"]),
+    ("roles/node", &["core", "io", "base", "raft", "session", "admin", "console", "admin-server"]),
+    ("roles", &["core", "io", "base", "raft", "import", "session", "admin", "console", "node"]),
     ("roles/client", &["protocol", "client-core"]),
 ];
 /// The only way to keep a unit test out of the default tier. A feature would compile its crate, and the server, a second time.
@@ -81,20 +83,33 @@ const SERVER: &[&str] = &[
     "roles/node/src/",
     "roles/session/src/",
     "roles/admin/src/",
+    "roles/admin-server/src/",
+    "roles/console/src/",
     "roles/src/",
+];
+/// The code that serves requests.
+const HANDLERS: &[&str] = &[
+    "roles/admin/src/api",
+    "roles/admin/src/catalog",
+    "roles/admin/src/operations",
+    "roles/admin/src/queries",
+    "roles/admin-server/",
+    "roles/console/",
+    "roles/session/",
 ];
 /// The commands, which print text that clients and peers chose.
 const COMMANDS: &[&str] =
     &["roles/src/cli", "roles/src/main.rs", "roles/import/", "roles/base/src/output.rs"];
 /// A text, the folders in whose files it must not stand, and what to do instead.
 type Ban = (&'static str, &'static [&'static str], &'static str);
-const BANNED: [Ban; 17] = [
+const BANNED: [Ban; 18] = [
     ("todo!(", EVERYWHERE, "finish it"),
     ("unimplemented!(", EVERYWHERE, "finish it"),
     ("dbg!(", EVERYWHERE, "assert or log it"),
     ("FIXME", EVERYWHERE, "fix it"),
     ("TODO", EVERYWHERE, "do it"),
     ("#[doc(hidden)]", OURS, "change the users of a moved item, and keep no old path"),
+    ("UnfilteredConfigs", HANDLERS, "use the ScopedConfigs of the caller"),
     ("io_uring::", WITHOUT_RINGS, "use rollcall-io"),
     ("unbounded(", OURS, "a bound from limits.rs"),
     ("unbounded_channel", OURS, "a bound from limits.rs"),

@@ -301,7 +301,7 @@ pub(crate) struct Mixed {
     #[arg(long, default_value_t = 100)]
     pub(crate) deploys: usize,
     /// Percentage of clients that never read.
-    #[arg(long, alias = "deaf-percent", value_name = "PERCENT", default_value_t = 1)]
+    #[arg(long, value_name = "PERCENT", default_value_t = 1)]
     pub(crate) stalled_percent: usize,
     /// Duration of the run, in seconds.
     #[arg(long, default_value_t = 10)]
@@ -339,7 +339,7 @@ pub(crate) struct Listings {
     #[arg(long, default_value_t = 100_000)]
     pub(crate) services: usize,
     /// Number of HTTP clients that list everything in a loop.
-    #[arg(long, alias = "askers", value_name = "READERS", default_value_t = 8)]
+    #[arg(long, value_name = "READERS", default_value_t = 8)]
     pub(crate) readers: usize,
     /// Load the console's front page once a second per HTTP client, instead of listing everything.
     #[arg(long)]
@@ -359,7 +359,7 @@ pub(crate) struct Stalled {
     #[arg(long, default_value_t = 1_000)]
     pub(crate) subscribers: usize,
     /// Percentage of subscribers that never read.
-    #[arg(long, alias = "deaf-percent", value_name = "PERCENT", default_value_t = 1)]
+    #[arg(long, value_name = "PERCENT", default_value_t = 1)]
     pub(crate) stalled_percent: usize,
     /// Size of the published value, in bytes.
     #[arg(long, default_value_t = 1 << 10)]

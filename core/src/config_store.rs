@@ -2,7 +2,6 @@
 //! finds, and who is notified of a change.
 
 mod ids;
-mod import;
 mod listen;
 mod listeners;
 mod search;
@@ -22,7 +21,6 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use crate::limits;
 
 pub use ids::{IdSelection, entry_id};
-pub use import::{ImportPlan, ImportPolicy};
 pub use listen::{ListenKey, ListenRequest};
 pub use listeners::{
     ConfigListeners, ListenSelection, ListenSlice, ListenStatus, ListenerId, Notification,

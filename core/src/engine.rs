@@ -16,7 +16,7 @@
 
 mod observer;
 mod output;
-mod stored;
+mod persistent;
 
 use std::sync::Arc;
 
@@ -34,8 +34,8 @@ use crate::session::{self, Session};
 
 pub use observer::{NoObserver, Observer};
 pub use output::{ClientEffect, FederationEffect, Output};
-pub use stored::StoredHandler;
-use stored::StoredState;
+pub use persistent::PersistentHandler;
+use persistent::PersistentState;
 
 /// Rounds of timeouts in one turn, after which the driver serves its sockets again.
 const ROUNDS_PER_TURN: usize = 3;
@@ -73,7 +73,7 @@ pub struct Engine<O = NoObserver> {
     now: Now,
     session: Session,
     data: Data,
-    stored: StoredState,
+    persistent: PersistentState,
     /// The incarnation under which this core talks to peers. `None` until the first slot table.
     incarnation: Option<Incarnation>,
     /// Events that the session has not handled yet; at most `EVENT_BATCH`.
@@ -102,7 +102,7 @@ impl<O: Observer> Engine<O> {
             now,
             session,
             data,
-            stored: StoredState::default(),
+            persistent: PersistentState::default(),
             incarnation: None,
             queued: Vec::with_capacity(EVENT_BATCH),
             session_effects: Vec::new(),
@@ -209,7 +209,7 @@ impl<O: Observer> Engine<O> {
     /// session, which may send to the shard in response.
     pub fn install_table(&mut self, incarnation: Incarnation, table: &Arc<SlotTable>) {
         self.settle();
-        self.stored().on_table(table);
+        self.persistent().on_table(table);
         if let Some(previous) = self.incarnation.replace(incarnation) {
             if previous != incarnation {
                 self.data.set_incarnation(incarnation);
@@ -251,7 +251,7 @@ impl<O: Observer> Engine<O> {
     pub fn install_saved_table(&mut self, table: &Arc<SlotTable>) {
         let EngineOptions { me, seed, .. } = self.options;
         self.settle();
-        self.stored().on_table(table);
+        self.persistent().on_table(table);
         self.session.join(self.now, seed, Arc::clone(table), &mut self.session_effects);
         // The previous incarnation is gone too, and may be the only node of the table.
         self.set_unreachable(&[me.node]);
@@ -298,7 +298,7 @@ impl<O: Observer> Engine<O> {
         }
         self.settle();
         self.session.set_unreachable(self.now, nodes, &mut self.session_effects);
-        self.stored().on_cluster_changed();
+        self.persistent().on_cluster_changed();
         self.settle();
     }
 

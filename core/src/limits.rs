@@ -9,8 +9,8 @@ mod config_store_api;
 mod data;
 mod leases;
 mod migration;
+mod persistent;
 mod session;
-mod stored;
 
 pub use rollcall_client_core::limits::*;
 pub use rollcall_meta_core::limits::*;
@@ -21,8 +21,8 @@ pub use config_store_api::*;
 pub use data::*;
 pub use leases::*;
 pub use migration::*;
+pub use persistent::*;
 pub use session::*;
-pub use stored::*;
 
 const _: () = {
     assert!(GRPC_RESPONSE_BYTES_MAX < GRPC_MESSAGE_BYTES_MAX);

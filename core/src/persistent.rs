@@ -1,7 +1,7 @@
 //! Persistent instances and service settings, which stay until a client removes them.
 //!
 //! ```text
-//! request ──► any core ──► StoredWriter ──► meta state ──► StoredListing ──► list, probe
+//! request ──► any core ──► PersistentEditor ──► meta state ──► PersistentListing ──► list, probe
 //!                       (control executor)  (every node)  (every home core)  (the slot's owner)
 //! ```
 //!
@@ -18,9 +18,9 @@ mod writer;
 pub use author::Author;
 pub(crate) use change::{InstanceChange, InstanceKey, RegisteredInstance};
 pub use instances::unlisted_by;
-pub(crate) use listing::{ListingCore, StoredListing};
+pub(crate) use listing::{ListingCore, PersistentListing};
 pub use listing::{ListingEffect, ListingOptions, Probe};
-pub use writer::{StoredChange, StoredWrite, StoredWriter, WriteStep};
+pub use writer::{PersistentEditor, PersistentUpdate, PersistentWrite, WriteStep};
 
 #[cfg(test)]
 mod tests;

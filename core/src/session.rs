@@ -466,7 +466,7 @@ impl Session {
         // deregistration without a version can end those only if their home knows of the close.
         let closed_by = match self.connection_side.is_draining() {
             false => closed_by,
-            true if connect_id.is_gateway() => ClosedBy::Redirect,
+            true if connect_id.is_virtual() => ClosedBy::Redirect,
             true => return,
         };
         for home in connection.homes() {

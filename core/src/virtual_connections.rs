@@ -95,7 +95,7 @@ pub struct TableOptions {
     pub memory: Arc<MemoryBudget>,
 }
 
-/// The gateway connections of one core, with their calls and leases.
+/// The virtual connections of one core, with their calls and leases.
 pub struct VirtualConnections<H: TableHost> {
     /// The driver's side of the connections.
     pub host: H,
@@ -323,7 +323,7 @@ impl<H: TableHost> VirtualConnections<H> {
     /// An estimate of the memory of the connections, their grants and the leases.
     pub fn memory_bytes(&self) -> usize {
         let grants: usize = self.connections.iter().map(|it| it.grants.memory_bytes()).sum();
-        self.connections.len() * memory::GATEWAY_CONNECTION_BYTES
+        self.connections.len() * memory::VIRTUAL_CONNECTION_BYTES
             + grants
             + self.leases.memory_bytes()
     }

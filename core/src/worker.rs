@@ -1,6 +1,6 @@
 //! The decisions of a data core's event loop: the order of a turn, and what each command does.
 //!
-//! A [`WorkerMachine`] joins the engine, the gateway table, the config listeners and admission
+//! A [`WorkerMachine`] joins the engine, the virtual connections, the config listeners and admission
 //! control. It reaches them, and all I/O, through a [`WorkerHost`]. A node and the simulator differ
 //! only in that host.
 //!
@@ -14,7 +14,6 @@ mod congestion;
 mod departures;
 mod effect;
 mod follower_batches;
-mod gateway;
 mod handover;
 mod host;
 mod messages;
@@ -23,6 +22,7 @@ mod peers;
 mod probe_rounds;
 mod query_queue;
 mod settings;
+mod table;
 
 use std::time::Duration;
 
@@ -36,7 +36,6 @@ use admission::AdmissionDriver;
 use congestion::Congestion;
 use departures::Departures;
 pub use effect::WorkerEffect;
-use gateway::GatewayDriver;
 pub use host::{ClientBacklog, ClientIo, CoreParts, CoreSample, NodeIo, WorkerHost};
 pub use messages::{
     ChannelInput, ClusterTopology, CoreReport, NodeLabels, ProbeEvent, SiblingMessage, Ticket,
@@ -46,6 +45,7 @@ use missed_revocations::MissedRevocations;
 use peers::PeerDriver;
 use probe_rounds::ProbeRounds;
 use query_queue::QueryQueue;
+use table::TableDriver;
 
 /// How long sealing the journal may take at shutdown.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -56,7 +56,7 @@ pub struct WorkerOptions {
     pub cores: u16,
     /// Whether the node gets slot tables.
     pub is_cluster_node: bool,
-    /// Returns the stamp of a new gateway connection, which exceeds all earlier ones of the node.
+    /// Returns the stamp of a new virtual connection, which exceeds all earlier ones of the node.
     pub stamp: Box<dyn FnMut(Now) -> u64>,
 }
 
@@ -88,7 +88,7 @@ pub struct WorkerMachine<R> {
     /// The kind of the current turn.
     kind: TurnKind,
     admission: AdmissionDriver<R>,
-    gateway: GatewayDriver,
+    table: TableDriver,
     peers: PeerDriver,
     probe_rounds: ProbeRounds,
     departures: Departures,
@@ -115,7 +115,7 @@ impl<R> WorkerMachine<R> {
             is_cluster_node: options.is_cluster_node,
             kind: TurnKind::Normal,
             admission: AdmissionDriver::new(),
-            gateway: GatewayDriver::new(options.stamp),
+            table: TableDriver::new(options.stamp),
             peers: PeerDriver::new(options.cores),
             probe_rounds: ProbeRounds::default(),
             departures: Departures::default(),
@@ -145,7 +145,7 @@ impl<R> WorkerMachine<R> {
         self.peers.update_homes(host);
         settings::load(host);
         if !self.is_cluster_node {
-            host.engine_mut().stored().serve_standalone();
+            host.engine_mut().persistent().serve_standalone();
         }
     }
 
@@ -220,8 +220,8 @@ impl<R> WorkerMachine<R> {
             ToCore::MoveClients(request) => self.departures.move_clients(host, &request),
             ToCore::Evacuate(round) => self.departures.evacuate(host, round),
             ToCore::Unreachable(nodes) => self.peers.set_unreachable(host, nodes),
-            ToCore::CutOff(is_cut_off) => gateway::update(host, |it| it.set_cut_off(is_cut_off)),
-            ToCore::ClockCorrection(ms) => gateway::update(host, |it| it.set_clock_correction(ms)),
+            ToCore::CutOff(is_cut_off) => table::update(host, |it| it.set_cut_off(is_cut_off)),
+            ToCore::ClockCorrection(ms) => table::update(host, |it| it.set_clock_correction(ms)),
             ToCore::Behind(is_behind) => host.update_listeners(|it| it.set_behind(is_behind)),
             ToCore::Load(load) => self.admission.on_cluster_load(host, load),
             ToCore::ReserveForReturning(bytes) => host.engine().data().reserve_for_returning(bytes),
@@ -250,7 +250,7 @@ impl<R> WorkerMachine<R> {
             host.admission().borrow().next_timeout(),
             host.engine().next_timeout(),
             host.engine().data().history_due_at(),
-            host.gateway_timeout(),
+            host.table_timeout(),
             self.peers.next_timeout(),
             self.departures.next_timeout(),
             self.probe_rounds.next_timeout(),
@@ -267,8 +267,8 @@ impl<R> WorkerMachine<R> {
             || self.is_stopped(host)
             || host.engine().has_pending()
             || !self.queries.is_empty()
-            || host.engine().has_stored_work()
-            || (host.has_gateway_work() || self.peers.has_input(host)) && host.has_room()
+            || host.engine().has_persistent_work()
+            || (host.has_frontend_work() || self.peers.has_input(host)) && host.has_room()
     }
 
     /// If the last turn was long, returns until when [`TurnKind::PeersOnly`] turns follow it.
@@ -320,7 +320,7 @@ impl<R> WorkerMachine<R> {
     fn read_without_clients(&mut self, host: &mut impl WorkerHost<Request = R>) -> bool {
         let mut worked = read_disk(host);
         worked |= self.read_peers_and_channels(host);
-        worked | self.gateway.poll(host)
+        worked | self.table.poll(host)
     }
 
     fn read_peers_and_channels(&mut self, host: &mut impl WorkerHost<Request = R>) -> bool {
@@ -343,7 +343,7 @@ impl<R> WorkerMachine<R> {
         }
         worked |= host.serve_dns();
         worked |= self.probe_rounds.poll(host);
-        worked |= self.gateway.poll(host);
+        worked |= self.table.poll(host);
         worked |= host.poll_federation();
         host.engine_mut().handle_queued();
         worked
@@ -369,7 +369,7 @@ impl<R> WorkerMachine<R> {
             ChannelInput::Control(command) => commands.push(command),
         });
         if !self.lease_events.is_empty() {
-            self.lease_events.drain(..).for_each(|event| gateway::on_lease_event(host, event));
+            self.lease_events.drain(..).for_each(|event| table::on_lease_event(host, event));
             self.lease_events.shrink_to(limits::CORE_BATCH_REUSE_MAX);
         }
         host.engine_mut().route_data_effects();
@@ -447,7 +447,7 @@ fn read_disk(host: &mut impl WorkerHost) -> bool {
 #[inline]
 fn send_to_client(host: &mut impl WorkerHost, effect: ClientEffect) {
     host.inspect_effect(&effect);
-    if effect.connect_id().is_gateway() {
+    if effect.connect_id().is_virtual() {
         host.update_table(|table, engine| table.on_effect(effect, engine.session()));
     } else {
         host.send_to_bolt(effect);

@@ -121,7 +121,7 @@ fn read(file: &Path) -> Result<Vec<u8>, TlsFileError> {
 
 /// All sections of one kind in a PEM file.
 fn sections<T: PemObject>(file: &Path) -> Result<Vec<T>, TlsFileError> {
-    let text = pem::normalize(&read(file)?).map_err(|why| file_error(file, why))?;
+    let text = pem::text(&read(file)?).map_err(|why| file_error(file, why))?;
     let found: Result<_, _> = T::pem_slice_iter(text.as_bytes()).collect();
     found.map_err(|error| file_error(file, error))
 }
@@ -132,9 +132,9 @@ fn private_key(
     certificate: &Path,
     chain: &[CertificateDer<'static>],
 ) -> Result<PrivateKeyDer<'static>, TlsFileError> {
-    let text = pem::normalize_key(&read(file)?).map_err(|why| file_error(file, why))?;
-    let key =
-        PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| file_error(file, error))?;
+    let text = pem::text(&read(file)?).map_err(|why| file_error(file, why))?;
+    let key = PrivateKeyDer::from_pem_slice(text.as_bytes())
+        .map_err(|error| file_error(file, format!("{} ({error})", pem::NO_KEY)))?;
     match CertifiedKey::from_der(chain.to_vec(), key.clone_key(), &provider()) {
         Ok(_) => Ok(key),
         Err(rustls::Error::InconsistentKeys(_)) => {
@@ -148,7 +148,7 @@ fn private_key(
 
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
     let found = sections(file)?;
-    if found.is_empty() { Err(file_error(file, "holds no certificate")) } else { Ok(found) }
+    if found.is_empty() { Err(file_error(file, pem::NO_CERTIFICATE)) } else { Ok(found) }
 }
 
 /// When a certificate expires, in Unix milliseconds.

@@ -53,7 +53,7 @@ const ORDER: [(&str, &[&str]); 6] = [
     ),
     ("bench/src", &["scenarios", "args", "load", "peers", "yardstick", "harness", "report"]),
 ];
-const SOURCE_ROOTS: [&str; 15] = [
+const SOURCE_ROOTS: [&str; 17] = [
     "core/src",
     "core/client/src",
     "core/cluster/src",
@@ -62,6 +62,8 @@ const SOURCE_ROOTS: [&str; 15] = [
     "io/src",
     "roles/src",
     "roles/admin/src",
+    "roles/admin-server/src",
+    "roles/console/src",
     "roles/base/src",
     "roles/client/src",
     "roles/import/src",
@@ -76,6 +78,10 @@ const BELOW_ADMIN_SERVER: &[&str] = &[
     "AdminNode",
     "ProposalError",
     "ProposalOutcome",
+    "QueryError",
+    "catalog",
+    "cluster_listens",
+    "config_store",
     "late_peers",
     "node",
     "operations",
@@ -84,11 +90,10 @@ const BELOW_ADMIN_SERVER: &[&str] = &[
     "readiness",
 ];
 /// The files in which the control executor serves the requests of clients.
-const CLIENT_HANDLERS: [&str; 4] = [
-    "roles/node/src/control/config_store_writes.rs",
+const CLIENT_HANDLERS: [&str; 3] = [
     "roles/node/src/control/core_requests.rs",
     "roles/node/src/control/logins.rs",
-    "roles/node/src/control/stored_writes.rs",
+    "roles/node/src/control/persistent_writes.rs",
 ];
 
 /// An import between two modules with the same parent, or between their descendants.
@@ -139,7 +144,7 @@ fn an_import_of_the_admin_server_is_found_also_through_the_crate_root() {
     for (path, text, faults) in [
         ("roles/admin/src/queries/a.rs", "use super::b; use crate::{api::c, node, Role};", 2),
         ("roles/admin/src/api.rs", "use crate::auth;", 0),
-        (CLIENT_HANDLERS[0], "use rollcall_admin::{console, operations::settings};", 1),
+        (CLIENT_HANDLERS[0], "use rollcall_admin::{api, operations::settings};", 1),
         (CLIENT_HANDLERS[0], "use rollcall_admin as admin;", 1),
     ] {
         let source = Source { path: path.to_owned(), text: text.to_owned() };

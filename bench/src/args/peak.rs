@@ -24,7 +24,7 @@ pub(crate) const IGNORED: [&str; 5] = ["spawn", "vs", "cores", "check", "bolt_po
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Peak {
     /// The operations to measure, separated by commas [default: all].
-    #[arg(long, alias = "operation", value_delimiter = ',', value_name = "LIST")]
+    #[arg(long, value_delimiter = ',', value_name = "LIST")]
     pub(crate) operations: Vec<PeakOperation>,
     /// Length of each operation's measurement, which is divided into --rounds.
     #[arg(long, default_value_t = 45.0, value_name = "SECONDS", value_parser = seconds)]

@@ -23,8 +23,6 @@ The exit code is 1 if a list was wrong or the run failed, and 2 for a wrong opti
 pub(crate) struct Run {
     /// A predefined workload; --workload and flags override its values.
     pub(crate) preset: Option<Preset>,
-    #[arg(long = "preset", hide = true, conflicts_with = "preset")]
-    pub(crate) preset_flag: Option<Preset>,
     /// A TOML file with the workload flags as keys, such as change_rate = 50.
     #[arg(long = "workload", value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,

@@ -27,7 +27,7 @@ const SECONDS_MAX: f64 = 7.0 * 86_400.0;
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Workload {
     /// Client protocols with optional weights, such as grpc=8,http=1,bolt=1; grpc and http are those of Nacos.
-    #[arg(long, alias = "protocol", default_value = "grpc", value_name = "MIX")]
+    #[arg(long, default_value = "grpc", value_name = "MIX")]
     pub(crate) protocols: ProtocolMix,
     /// Number of client processes; raised to the providers or consumers of the largest service.
     #[arg(long, default_value_t = 100, value_name = "N")]
@@ -137,10 +137,8 @@ pub(crate) enum ChangeKind {
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum Preset {
     /// 500 applications with services of different sizes, and few changes.
-    #[value(alias = "steady-fleet")]
     Steady,
     /// A rolling deploy of 1,000 Dubbo providers of one service, at 50 changes a second.
-    #[value(alias = "rolling-deploy")]
     Deploy,
     /// 2,000 clients that all reconnect every 10 seconds.
     ReconnectStorm,

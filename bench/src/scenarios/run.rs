@@ -71,8 +71,7 @@ pub(crate) fn workload(
     {
         flags.protocols = ProtocolMix::BOLT;
     }
-    let workload =
-        flags.layered(options.preset.or(options.preset_flag), options.file.as_deref(), is_flag)?;
+    let workload = flags.layered(options.preset, options.file.as_deref(), is_flag)?;
     if options.svg.is_some() && !workload.ramp {
         return Err("--svg needs --ramp".to_owned());
     }

@@ -20,7 +20,7 @@
 //! [`AdmissionControl::try_start`] or else to [`AdmissionControl::hold`], and then carries out the
 //! decisions of [`AdmissionControl::release`] and [`AdmissionControl::overtake`].
 //!
-//! `core/src/worker/admission.rs` and `roles/session/src/gateway/admission.rs` hold and refuse the requests.
+//! `core/src/worker/admission.rs` and `roles/session/src/admission.rs` hold and refuse the requests.
 //! `io/src/net/input_lag.rs` and `io/src/http/pacing.rs` measure the input that waits unread.
 
 pub mod connections;

@@ -19,6 +19,7 @@ mod password;
 mod password_queue;
 mod proof;
 mod provisional;
+mod rights;
 mod rotation;
 mod secret_change;
 
@@ -56,6 +57,7 @@ pub use password::{PasswordCache, PasswordClaim, PasswordHash, PasswordMatch};
 pub use password_queue::{PasswordJob, PasswordQueue};
 pub use proof::Proof;
 pub use provisional::{password_id, password_salt};
+pub use rights::Rights;
 pub use rotation::{KeySecret, TooManySecrets};
 pub use secret_change::SecretChange;
 
@@ -224,11 +226,6 @@ impl AccessKey {
     pub fn secret(&self, root: &Secret, name: &str) -> String {
         derive_secret(root, name, self.born_ms)
     }
-
-    fn allows(&self, permission: Permission, service: &DataInfoId) -> bool {
-        let mut patterns = self.patterns(permission).iter();
-        patterns.any(|pattern| pattern.covers(service))
-    }
 }
 
 /// Derives the secret that a key got at this time.
@@ -272,7 +269,7 @@ pub struct AccessKeys {
 }
 
 struct LoadedKey {
-    key: AccessKey,
+    key: Arc<AccessKey>,
     /// Each secret with the MAC that verifies its signatures.
     macs: Vec<(KeySecret, Hmac<Sha256>)>,
     owner: RegistrationOwner,
@@ -359,7 +356,7 @@ impl AccessKeys {
         });
         let macs = macs.collect();
         let owner = RegistrationOwner::new(name, Some(key.generation()));
-        Arc::new(LoadedKey { key, macs, owner, stored: stored.map(Box::from) })
+        Arc::new(LoadedKey { key: Arc::new(key), macs, owner, stored: stored.map(Box::from) })
     }
 
     fn with_keys(
@@ -390,7 +387,7 @@ impl AccessKeys {
 
     /// Returns the key with this name.
     pub fn find(&self, name: &str) -> Option<&AccessKey> {
-        self.by_name.get(name).map(|loaded| &loaded.key)
+        self.by_name.get(name).map(|loaded| &*loaded.key)
     }
 
     /// Returns the name of the key whose permissions this owner has.
@@ -415,11 +412,13 @@ impl AccessKeys {
         permission: Permission,
         service: &DataInfoId,
     ) -> bool {
-        let has = |name| {
-            let loaded = self.by_name.get(name);
-            loaded.is_some_and(|loaded| loaded.key.allows(permission, service))
-        };
-        self.is_disabled() || key_name.is_some_and(has) || has(ANONYMOUS)
+        self.is_disabled() || self.rights([key_name, None]).allows_service(permission, service)
+    }
+
+    /// The rights of a caller who holds these keys.
+    #[inline]
+    pub fn rights(&self, names: [Option<&str>; 2]) -> Rights<&Arc<AccessKey>> {
+        Rights::of_keys(names, |name| self.by_name.get(name).map(|loaded| &loaded.key))
     }
 
     /// Returns whether a signature's timestamp is close enough to the current time.

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::{ClusterCommand, ClusterState, CommandResult};
 use super::config_store::{ConfigChange, ConfigStore};
+use crate::UnfilteredConfigs;
 use rollcall_protocol::model::names::NodeId;
 
 /// An index in the command log. Some indexes hold entries that the state machine never sees.

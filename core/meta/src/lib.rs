@@ -44,7 +44,7 @@ use serde::{Deserialize, Serialize};
 
 pub use difference::SettingsDifference;
 pub use file_format::FileFormat;
-pub use state::MetaState;
+pub use state::{MetaState, UnfilteredConfigs};
 
 use config_store::{
     BatchContext, ConfigBatch, ConfigCommand, ConfigKey, ConfigRefusal, ConfigResult, EntryLayout,

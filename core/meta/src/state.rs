@@ -57,6 +57,19 @@ pub struct MetaState {
     apps_off: BTreeMap<IpAddr, BTreeMap<Name, OffSince>>,
 }
 
+/// Reaches the config entries without a check of permissions. It is a trait, so that code which only gets
+/// the settings, such as a handler, cannot call it by mistake.
+pub trait UnfilteredConfigs {
+    fn configs(&self) -> &ConfigStore;
+}
+
+impl UnfilteredConfigs for MetaState {
+    #[inline]
+    fn configs(&self) -> &ConfigStore {
+        &self.configs
+    }
+}
+
 /// A stored value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provided {
@@ -166,11 +179,6 @@ impl MetaState {
             (false, true) => FileFormat::Configs,
             (false, false) => FileFormat::Settings,
         }
-    }
-
-    /// Returns the config entries.
-    pub fn configs(&self) -> &ConfigStore {
-        &self.configs
     }
 
     /// Replaces the config entries, after both were decoded.

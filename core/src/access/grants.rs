@@ -1,4 +1,4 @@
-//! The publishers and subscriptions of one gateway connection, each with the grant that allows it.
+//! The publishers and subscriptions of one virtual connection, each with the grant that allows it.
 //!
 //! A registration that the session refuses is forgotten, so the session's limits bound the table.
 //! It has a limit of its own for blocked clients, whose publishers are accepted but not stored.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{
-    ANONYMOUS, AccessKey, AccessKeys, AdminRole, Pattern, Permission, Proof,
+    ANONYMOUS, AccessKey, AccessKeys, AdminRole, Permission, Proof, Rights,
 };
-use rollcall_meta_core::config_store::{ConfigKey, DEFAULT_NAMESPACE};
+use rollcall_meta_core::config_store::{ConfigCondition, ConfigKey, DEFAULT_NAMESPACE};
 use rollcall_protocol::model::names::{
     DEFAULT_INSTANCE_ID, DataInfoId, OwnerTag, RegisterId, RegistrationOwner,
 };
@@ -397,10 +397,8 @@ impl Guard {
             "" | DEFAULT_INSTANCE_ID => (DEFAULT_INSTANCE_ID, DEFAULT_NAMESPACE),
             other => (other, other),
         };
-        let reaches = |(permission, namespace)| {
-            let mut patterns = self.patterns(caller.principal.as_ref(), permission);
-            patterns.any(|pattern| pattern.reaches_namespace(namespace))
-        };
+        let rights = self.keys.rights([self.key_name(caller.principal.as_ref()), None]);
+        let reaches = |(permission, namespace)| rights.reaches(permission, namespace);
         let spellings = [
             (Permission::Publish, instance_id),
             (Permission::Subscribe, instance_id),
@@ -408,17 +406,6 @@ impl Guard {
             (Permission::WriteConfig, namespace),
         ];
         self.is_open() || spellings.into_iter().any(reaches)
-    }
-
-    /// The patterns of the principal's key and of the anonymous key.
-    fn patterns<'a>(
-        &'a self,
-        principal: Option<&'a Principal>,
-        permission: Permission,
-    ) -> impl Iterator<Item = &'a Pattern> {
-        let names = self.key_name(principal).into_iter().chain([ANONYMOUS]);
-        let keys = names.filter_map(|name| self.keys.find(name));
-        keys.flat_map(move |key| key.patterns(permission))
     }
 
     /// The grant of a caller that was authenticated with these keys.
@@ -437,11 +424,14 @@ impl Guard {
         }))
     }
 
-    fn covers_all_configs(&self, grant: &ConfigGrant) -> bool {
-        self.is_open()
-            || grant.0.is_administrator
-            || self.admin_role(grant.0.principal.as_ref()) == AdminRole::Administer
-            || self.admin_role(grant.0.login.as_deref()) == AdminRole::Administer
+    /// What a grant allows with these keys.
+    #[inline]
+    pub fn config_rights(&self, grant: &ConfigGrant) -> Rights<&Arc<AccessKey>> {
+        if self.is_open() || grant.0.is_administrator {
+            return Rights::all_configs();
+        }
+        let holders = [grant.0.principal.as_ref(), grant.0.login.as_deref()];
+        self.keys.rights(holders.map(|it| self.key_name(it)))
     }
 
     /// Whether a grant has a permission on a config entry.
@@ -451,10 +441,7 @@ impl Guard {
         permission: Permission,
         key: &ConfigKey,
     ) -> bool {
-        let names = [key.data_id(), key.namespace(), key.group()];
-        let of_login = grant.0.login.iter().flat_map(|it| self.patterns(Some(it), permission));
-        let mut patterns = self.patterns(grant.0.principal.as_ref(), permission).chain(of_login);
-        self.covers_all_configs(grant) || patterns.any(|pattern| pattern.covers_names(names))
+        self.config_rights(grant).allows(permission, key)
     }
 
     /// Like [`Self::covers_config`], with the refusal.
@@ -468,6 +455,18 @@ impl Guard {
         is_allowed.then_some(()).ok_or_else(|| config_denied(grant, permission, key))
     }
 
+    /// Checks that a grant may write an entry on this condition.
+    pub fn check_config_write(
+        &self,
+        grant: &ConfigGrant,
+        key: &ConfigKey,
+        condition: &ConfigCondition,
+    ) -> Result<(), Refusal> {
+        self.check_config(grant, Permission::WriteConfig, key)?;
+        let is_allowed = self.config_rights(grant).may_expect(key, condition);
+        is_allowed.then_some(()).ok_or_else(|| config_denied(grant, Permission::ReadConfig, key))
+    }
+
     /// Checks that a grant may read some config entries.
     pub fn check_config_listing(&self, grant: &ConfigGrant) -> Result<(), Refusal> {
         self.check_any_config(grant, Permission::ReadConfig)
@@ -479,8 +478,7 @@ impl Guard {
         grant: &ConfigGrant,
         permission: Permission,
     ) -> Result<(), Refusal> {
-        let mut patterns = self.patterns(grant.0.principal.as_ref(), permission);
-        let is_allowed = self.covers_all_configs(grant) || patterns.next().is_some();
+        let is_allowed = self.config_rights(grant).has_any(permission);
         is_allowed.then_some(()).ok_or_else(|| config_denied(grant, permission, &"entries"))
     }
 }

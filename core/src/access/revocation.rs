@@ -80,7 +80,7 @@ pub struct Revocation {
     pub change: KeyChange,
     /// The identities of the Bolt connections.
     pub principals: BoltPrincipals,
-    /// The open gateway connections. The gateway holds their grants and ends them itself.
+    /// The open virtual connections. Their table holds their grants and ends them itself.
     pub spared: BTreeSet<ConnectId>,
 }
 
@@ -92,7 +92,7 @@ impl Revocation {
         id: &RegisterId,
         service: &DataInfoId,
     ) -> bool {
-        if connect_id.is_gateway() {
+        if connect_id.is_virtual() {
             return self.change.ends_publisher(id, service);
         }
         if !self.principals.verified.contains_key(&connect_id) && self.change.ends_all_secrets(id) {

@@ -161,7 +161,7 @@ impl Claims {
             }
             // Without versions, nothing else would keep the held claim from being listed again when this one ends.
             let has_returned =
-                claim.is_held && holder.connect_id.is_gateway() && !is_repeat && !is_forbidden;
+                claim.is_held && holder.connect_id.is_virtual() && !is_repeat && !is_forbidden;
             !has_returned && !holder.is_same_node(publisher.holder)
         });
         self.0.push(Claim { publisher, is_forbidden, is_held: false });
@@ -185,7 +185,7 @@ impl Claims {
     /// Whether an earlier incarnation of a node has an active claim, and the client has no versions.
     fn continues_active(&self, claim: &Publisher) -> bool {
         let mut active = self.0.iter().filter(|it| it.is_active()).map(|it| &it.publisher);
-        claim.holder.connect_id.is_gateway()
+        claim.holder.connect_id.is_virtual()
             && active.any(|it| it.holder.is_same_node(claim.holder))
     }
 

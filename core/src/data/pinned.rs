@@ -94,7 +94,7 @@ impl Data {
         self.state.pinned = None;
     }
 
-    /// Adds the services that have lost all publishers during the stop. A gateway deletes the routes of a service
+    /// Adds the services that have lost all publishers during the stop. An API gateway deletes the routes of a service
     /// whose name is missing.
     pub(super) fn with_pinned_names(&self, mut page: NamePage, query: &NameQuery) -> NamePage {
         let pinned = self.state.pinned.as_ref();

@@ -100,7 +100,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             }
             // The check of a listed lease costs no replication and no journal record.
             ToData::Put { data_info_id, publisher, token }
-                if publisher.holder.connect_id.is_gateway()
+                if publisher.holder.connect_id.is_virtual()
                     && self.state.is_listed(&data_info_id, &publisher) =>
             {
                 (token, None)
@@ -143,8 +143,8 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
     ) -> Option<Denial> {
         let no_room = self.drop_oversized_successor(&data_info_id, removal);
         let (service, id, history) = (&data_info_id, &register_id, &mut self.state.history);
-        let is_gateway = removal.holder.connect_id.is_gateway();
-        let hinted = is_gateway.then(|| history.take_cause(now, HintKind::Removal, service, id));
+        let is_virtual = removal.holder.connect_id.is_virtual();
+        let hinted = is_virtual.then(|| history.take_cause(now, HintKind::Removal, service, id));
         let cause = hinted.flatten().unwrap_or(Cause::implied_by_removal(removal.may_return));
         if T::IS_CLUSTER && removal.precedence.version > 1 {
             report_superseded(self, (service, id), removal.precedence, session, out);
@@ -154,7 +154,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             deregistration.report_homeless_lease(self, session, out);
         }
         let is_lease_end = T::IS_CLUSTER
-            && is_gateway
+            && is_virtual
             && !removal.holder.connect_id.is_grpc()
             && !removal.may_return
             && cause != Cause::Moved;
@@ -290,7 +290,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         let cause = hinted.unwrap_or(cause);
         self.topology.mark_dirty(id, Some(&register_id));
         // The end of a lost connection says nothing about the claims that its client has elsewhere.
-        let is_lost = removal.holder.connect_id.is_gateway()
+        let is_lost = removal.holder.connect_id.is_virtual()
             && matches!(cause, Cause::Resync | Cause::GraceExpired);
         let precedence = if is_lost { Precedence::UNCLAIMED } else { removal.precedence };
         let tombstone = state.tombstones.insert(at, id, &register_id, precedence);

@@ -20,7 +20,7 @@ use crate::session::response::{ClientResponse, ReplyTo};
 pub struct Output {
     /// Effects on client connections of this core.
     pub clients: Vec<ClientEffect>,
-    /// The results of the gateway's barriers, by their numbers.
+    /// The results of the barriers of virtual connections, by their numbers.
     pub barriers: Vec<(u32, BarrierResult)>,
     /// Messages to other cores of this node.
     pub cores: Vec<(CoreId, CoreMessage)>,

@@ -74,7 +74,7 @@ pub(crate) trait ListingCore {
 
 /// The stored instances of one core.
 #[derive(Debug, Default)]
-pub(crate) struct StoredListing {
+pub(crate) struct PersistentListing {
     /// For the data shard, in order.
     pub(crate) changes: Vec<(InstanceKey, InstanceChange)>,
     /// For the driver.
@@ -108,7 +108,7 @@ struct ListedInstance {
     skipped: Option<SkipReason>,
 }
 
-impl StoredListing {
+impl PersistentListing {
     pub(crate) fn new(options: ListingOptions) -> Self {
         Self {
             schedule: ProbeSchedule::new(options.probe_shares.clone()),

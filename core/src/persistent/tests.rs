@@ -27,8 +27,8 @@ const AT: &str = "10.0.0.7:80";
 #[derive(Default)]
 struct Node {
     core: Core,
-    writer: StoredWriter,
-    listing: StoredListing,
+    writer: PersistentEditor,
+    listing: PersistentListing,
 }
 
 #[derive(Default)]
@@ -82,13 +82,18 @@ impl Node {
         }
     }
 
-    fn step(&mut self, author: &Author, change: &StoredChange) -> Result<WriteStep, RefusalKind> {
-        let write = StoredWrite { author: author.clone(), address: CLIENT, change: change.clone() };
+    fn step(
+        &mut self,
+        author: &Author,
+        change: &PersistentUpdate,
+    ) -> Result<WriteStep, RefusalKind> {
+        let write =
+            PersistentWrite { author: author.clone(), address: CLIENT, change: change.clone() };
         let step = self.writer.step(&write, &self.core.meta);
         step.map_err(|refusal| refusal.kind)
     }
 
-    fn write(&mut self, author: &Author, change: &StoredChange) -> Result<(), RefusalKind> {
+    fn write(&mut self, author: &Author, change: &PersistentUpdate) -> Result<(), RefusalKind> {
         loop {
             match self.step(author, change)? {
                 WriteStep::Prepare(command) => self.apply(command),
@@ -99,7 +104,7 @@ impl Node {
         Ok(())
     }
 
-    fn store(&mut self, author: &Author, change: &StoredChange) {
+    fn store(&mut self, author: &Author, change: &PersistentUpdate) {
         assert_eq!(self.write(author, change), Ok(()));
     }
 
@@ -177,35 +182,35 @@ fn shop() -> DataInfoId {
     instance(AT).service.id()
 }
 
-fn register(text: &str) -> StoredChange {
-    StoredChange::Register(instance(text))
+fn register(text: &str) -> PersistentUpdate {
+    PersistentUpdate::Register(instance(text))
 }
 
-fn deregister(text: &str) -> StoredChange {
-    StoredChange::Deregister(instance(text))
+fn deregister(text: &str) -> PersistentUpdate {
+    PersistentUpdate::Deregister(instance(text))
 }
 
-fn check(check: InstanceCheck) -> StoredChange {
+fn check(check: InstanceCheck) -> PersistentUpdate {
     let edit =
         SettingsEdit { check: Some(("DEFAULT".to_owned(), check)), ..SettingsEdit::default() };
-    StoredChange::EditSettings(shop(), edit)
+    PersistentUpdate::EditSettings(shop(), edit)
 }
 
-fn http_check(path: &str) -> StoredChange {
+fn http_check(path: &str) -> PersistentUpdate {
     let path = path.to_owned();
     check(InstanceCheck::Http { path })
 }
 
-fn threshold(threshold: f64) -> StoredChange {
+fn threshold(threshold: f64) -> PersistentUpdate {
     let edit = SettingsEdit { protect_threshold: Some(threshold), ..SettingsEdit::default() };
-    StoredChange::EditSettings(shop(), edit)
+    PersistentUpdate::EditSettings(shop(), edit)
 }
 
 #[test]
 fn each_key_has_its_own_instance_at_an_address() {
     let mut node = Node::with_keys(&["a", "b", ANONYMOUS]);
     let edit = InstanceEdit { healthy: Some(false), ..InstanceEdit::default() };
-    let mark = StoredChange::Edit(instance(AT), edit);
+    let mark = PersistentUpdate::Edit(instance(AT), edit);
     node.store(&key("a"), &register(AT));
 
     for other in [key("b"), Author::default()] {
@@ -319,7 +324,7 @@ fn a_check_applies_to_the_instances_of_its_key_unless_an_operator_set_it() {
     node.store(&operator(), &http_check("/o"));
     assert_eq!(node.round(), ["probe 10.0.0.1:80/o", "probe 10.0.0.2:80/o"]);
 
-    let removal = StoredChange::RemoveSettings(shop());
+    let removal = PersistentUpdate::RemoveSettings(shop());
     assert_eq!(node.write(&key("a"), &removal), Err(RefusalKind::Denied));
     let path = "/o".to_owned();
     let for_older_releases = node.core.meta.service_settings(&shop()).checks;
@@ -396,13 +401,13 @@ fn a_deregistration_without_a_cluster_finds_the_own_instance_at_its_address_in_a
     for address in [AT, "110.0.0.7:80", "10.0.0.7:8080"] {
         let mut persistent = instance(address);
         persistent.instance.cluster = "east".to_owned();
-        node.store(&key("a"), &StoredChange::Register(persistent));
+        node.store(&key("a"), &PersistentUpdate::Register(persistent));
     }
     node.effects();
     let mut of_other_service = instance(AT);
     of_other_service.service.name = "cart".to_owned();
 
-    node.store(&operator(), &StoredChange::Deregister(of_other_service));
+    node.store(&operator(), &PersistentUpdate::Deregister(of_other_service));
     assert_eq!(node.write(&key("b"), &deregister(AT)), Err(RefusalKind::Denied));
     assert!(node.effects().is_empty());
 
@@ -427,23 +432,23 @@ fn stored_clusters(node: &Node) -> Vec<String> {
 #[test]
 fn a_registration_in_another_cluster_replaces_only_the_own_instance_and_leaves_no_gap() {
     let mut node = Node::with_keys(&["a", "b"]);
-    node.store(&key("a"), &StoredChange::Register(in_cluster("east")));
-    node.store(&key("b"), &StoredChange::Register(in_cluster("north")));
+    node.store(&key("a"), &PersistentUpdate::Register(in_cluster("east")));
+    node.store(&key("b"), &PersistentUpdate::Register(in_cluster("north")));
     node.effects();
 
     node.store(&key("a"), &register(AT));
 
     assert_eq!(node.effects(), ["publish a 10.0.0.7:80", "expire a"]);
     assert_eq!(stored_clusters(&node), ["DEFAULT", "north"]);
-    node.store(&key("a"), &StoredChange::Deregister(in_cluster("north")));
+    node.store(&key("a"), &PersistentUpdate::Deregister(in_cluster("north")));
     assert_eq!(node.effects(), ["unpublish a"]);
 }
 
 #[test]
 fn an_address_that_an_older_release_stored_in_several_clusters_stays_until_its_next_write() {
     for (change, left) in [
-        (StoredChange::Register(in_cluster("east")), &["east"][..]),
-        (StoredChange::Deregister(in_cluster("east")), &[]),
+        (PersistentUpdate::Register(in_cluster("east")), &["east"][..]),
+        (PersistentUpdate::Deregister(in_cluster("east")), &[]),
     ] {
         let mut node = Node::with_keys(&[]);
         for stored in ["east", "north", "west"].map(in_cluster) {
@@ -461,7 +466,7 @@ fn an_address_that_an_older_release_stored_in_several_clusters_stays_until_its_n
 fn concurrent_registrations_in_two_clusters_leave_one_instance() {
     for clusters in [["east", "west"], ["west", "east"]] {
         let mut node = Node::with_keys(&["a"]);
-        let mut open = Vec::from(clusters.map(|it| StoredChange::Register(in_cluster(it))));
+        let mut open = Vec::from(clusters.map(|it| PersistentUpdate::Register(in_cluster(it))));
 
         for _ in 0..8 {
             let steps: Vec<_> = open.iter().map(|it| node.step(&key("a"), it)).collect();

@@ -23,7 +23,7 @@ use crate::limits;
 
 /// A change that a client asks for.
 #[derive(Clone, Debug)]
-pub enum StoredChange {
+pub enum PersistentUpdate {
     /// Stores an instance, in place of the client's previous one at that address in any cluster.
     Register(PersistentInstance),
     /// Removes the instance at this address, if there is one.
@@ -34,7 +34,7 @@ pub enum StoredChange {
     RemoveSettings(DataInfoId),
 }
 
-impl StoredChange {
+impl PersistentUpdate {
     /// The service that the change is about.
     pub fn service(&self) -> DataInfoId {
         match self {
@@ -66,11 +66,11 @@ impl StoredChange {
 
 /// A change, and the client that asks for it. The client may publish the service, or is an operator.
 #[derive(Clone, Debug)]
-pub struct StoredWrite {
+pub struct PersistentWrite {
     /// The client.
     pub author: Author,
     pub address: IpAddr,
-    pub change: StoredChange,
+    pub change: PersistentUpdate,
 }
 
 /// What to do next for a write.
@@ -92,14 +92,14 @@ impl From<Option<MetaCommand>> for WriteStep {
 
 /// Decides the writes of one node.
 #[derive(Debug, Default)]
-pub struct StoredWriter {
+pub struct PersistentEditor {
     guard: Guard,
     /// The last instance that the search for dormant ones has passed since the keys changed.
     searched: Option<DataInfoId>,
     memory: Option<InstanceMemory>,
 }
 
-impl StoredWriter {
+impl PersistentEditor {
     /// Reloads the access keys, which may have changed.
     pub fn reload_keys(&mut self, meta: &MetaState) {
         if let Some(guard) = self.guard.reloaded(meta) {
@@ -122,8 +122,8 @@ impl StoredWriter {
     }
 
     /// The bytes that a registration adds to the list of its service. Other writes add none.
-    pub fn list_growth(&self, write: &StoredWrite, meta: &MetaState) -> usize {
-        let StoredChange::Register(persistent) = &write.change else {
+    pub fn list_growth(&self, write: &PersistentWrite, meta: &MetaState) -> usize {
+        let PersistentUpdate::Register(persistent) = &write.change else {
             return 0;
         };
         let scale = ListScale::new(&persistent.service.id());
@@ -135,12 +135,16 @@ impl StoredWriter {
     }
 
     /// Decides the next step of a write.
-    pub fn step(&mut self, write: &StoredWrite, meta: &MetaState) -> Result<WriteStep, Refusal> {
+    pub fn step(
+        &mut self,
+        write: &PersistentWrite,
+        meta: &MetaState,
+    ) -> Result<WriteStep, Refusal> {
         check_client(write.address, meta)?;
         let (author, guard) = (&write.author, &self.guard);
         match &write.change {
-            StoredChange::Register(persistent) => self.register(persistent, author, meta),
-            StoredChange::Deregister(persistent) => {
+            PersistentUpdate::Register(persistent) => self.register(persistent, author, meta),
+            PersistentUpdate::Deregister(persistent) => {
                 let records = AddressRecords::find(persistent, meta);
                 // A further step would find only the instances of other keys, and be denied.
                 let is_shared = records.is_shared();
@@ -152,12 +156,12 @@ impl StoredWriter {
                     [(id, _), ..] => WriteStep::Prepare(removal(id, meta)),
                 })
             }
-            StoredChange::Edit(persistent, edit) => {
+            PersistentUpdate::Edit(persistent, edit) => {
                 let records = AddressRecords::find(persistent, meta);
                 let records = records.changeable_by(author, guard)?;
                 self.edit(records, edit, meta)
             }
-            StoredChange::EditSettings(service, edit) => {
+            PersistentUpdate::EditSettings(service, edit) => {
                 let id = settings_id(service)?;
                 let mut record = SettingsRecord::load(service, meta).unwrap_or_default();
                 record.edit(edit, author, guard, service)?;
@@ -165,7 +169,7 @@ impl StoredWriter {
                 check_size(value.len())?;
                 self.put(id, value, meta)
             }
-            StoredChange::RemoveSettings(service) => {
+            PersistentUpdate::RemoveSettings(service) => {
                 let id = settings_id(service)?;
                 let Some(record) = SettingsRecord::load(service, meta) else {
                     return Ok(WriteStep::Done);

@@ -182,7 +182,7 @@ pub struct BatchCall {
     pub dropped: Vec<(RegisterId, Cause)>,
 }
 
-/// The results of requests that only gateway connections make.
+/// The results of requests that only virtual connections make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VirtualOutcome {
     /// The owner has the batch.
@@ -317,7 +317,7 @@ pub enum ToSocket {
         /// The effect on the publisher count, or the refusal.
         outcome: Result<CountChange, Box<ServiceRefusal>>,
     },
-    /// The result of a request of a gateway connection. Returns the request's credit.
+    /// The result of a request of a virtual connection. Returns the request's credit.
     Answered {
         origin: RequestOrigin,
         /// The result, or the refusal.

@@ -113,7 +113,7 @@ pub enum Event {
     AdminCommand(AdminCommand),
     /// The node is shutting down. Connections that close afterwards keep their publishers.
     Draining,
-    /// The gateway asks for a barrier.
+    /// A virtual connection asks for a barrier.
     Barrier(Barrier),
 }
 
@@ -192,7 +192,7 @@ pub enum Effect {
     EndOverride(Box<Ending>),
     /// Record that a service has failed over to a data center, or uses its local instances again.
     Failover(DataInfoId, Option<Name>),
-    /// Give the gateway the result of the barrier with this number.
+    /// Give the virtual connections the result of the barrier with this number.
     BarrierPassed(u32, BarrierResult),
     /// Send a message to this core's shard, which owns the service.
     ToData { message: ToData },

@@ -77,7 +77,7 @@ pub enum ClientResponse {
     /// The registration was refused.
     Refused(Box<RefusedRegistration>),
     /// A result that no Bolt request has.
-    Gateway(VirtualOutcome),
+    Virtual(VirtualOutcome),
     /// The data centers whose lists the client may use.
     SyncConfig {
         /// The names that pushes carry, the local data center first.
@@ -158,7 +158,7 @@ impl ClientResponse {
             Self::Introduction(it) => {
                 write(reply_to, sync_config_response::CLASS, out, |out| it.encode(out))
             }
-            Self::Gateway(_) => {}
+            Self::Virtual(_) => {}
             Self::Cancelled => write_result(reply_to, true, None, out),
             Self::CancelRejected(reason) => write_result(reply_to, false, Some(reason), out),
         }

@@ -1,4 +1,4 @@
-//! The connections of a gateway table, each with its queued events and its grants.
+//! The virtual connections of a core, each with its queued events and its grants.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -121,7 +121,7 @@ impl<P> Connections<P> {
         let grpc_bit = ConnectId::GRPC_GENERATION_BIT * u32::from(kind == ClientKind::Grpc);
         let id = ConnectId {
             core: self.core,
-            slot: ConnectId::FIRST_GATEWAY_SLOT + slot,
+            slot: ConnectId::FIRST_VIRTUAL_SLOT + slot,
             generation: self.next_generation | grpc_bit,
         };
         self.next_generation = (self.next_generation + 1) % ConnectId::SLOW_GENERATION_BIT;
@@ -211,5 +211,5 @@ impl<P> Connections<P> {
 }
 
 fn index_of(id: ConnectId) -> usize {
-    id.slot.wrapping_sub(ConnectId::FIRST_GATEWAY_SLOT) as usize
+    id.slot.wrapping_sub(ConnectId::FIRST_VIRTUAL_SLOT) as usize
 }

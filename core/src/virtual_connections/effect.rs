@@ -1,4 +1,4 @@
-//! What a gateway table asks its driver to do.
+//! What the virtual connections ask their driver to do.
 
 use std::net::SocketAddr;
 

@@ -62,7 +62,7 @@ impl<H: TableHost> VirtualConnections<H> {
         poller.traffic =
             poller.traffic + ClientTraffic::received(grant.service().len() + filter.clusters.len());
         let previous_at = std::mem::replace(&mut poller.active_at, now);
-        // Only an SDK names a UDP port, and is known to try another node. After an error, a gateway may delete its upstream.
+        // Only an SDK names a UDP port, and is known to try another node. After an error, an API gateway may delete its upstream.
         if poller.peer.port() == 0 {
             return self.query(id, grant, filter, call);
         }

@@ -66,7 +66,7 @@ impl<H: TableHost> VirtualConnections<H> {
 
     pub(super) fn on_response(&mut self, id: ConnectId, number: u32, response: ClientResponse) {
         let special = match response {
-            ClientResponse::Gateway(outcome) => Some(outcome),
+            ClientResponse::Virtual(outcome) => Some(outcome),
             _ => None,
         };
         let outcome = match response {

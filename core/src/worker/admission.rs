@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use rollcall_cluster::admission::{AdmissionDecision, TurnConditions};
 use rollcall_cluster::load::{CoreLoadMeter, LoadSigns};
 
-use super::{CoreReport, CoreSample, WorkerHost, gateway, turn_time};
+use super::{CoreReport, CoreSample, WorkerHost, table, turn_time};
 use crate::leases::LeaseEvent;
 use crate::limits;
 
@@ -91,7 +91,7 @@ impl<R> AdmissionDriver<R> {
     pub(super) fn on_cluster_load(&mut self, host: &mut impl WorkerHost, load: LoadSigns) {
         self.has_slow_node = load.is_slow;
         host.engine_mut().set_cluster_load(load);
-        gateway::on_lease_event(host, LeaseEvent::ClusterLoad(load));
+        table::on_lease_event(host, LeaseEvent::ClusterLoad(load));
     }
 
     /// Answers the control executor's probe.
@@ -108,7 +108,7 @@ impl<R> AdmissionDriver<R> {
         self.has_silent_peer = !silent.is_empty();
         host.engine_mut().set_silent_peers(silent);
         let links = sample.silences.clone();
-        gateway::on_lease_event(host, LeaseEvent::Probed { links, http_lag: sample.http_lag });
+        table::on_lease_event(host, LeaseEvent::Probed { links, http_lag: sample.http_lag });
         let load = self.load_signs(host, &sample);
         if load.is_any() {
             host.report(CoreReport::Load(load));

@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     const BOLT: u32 = 0;
-    const NACOS: u32 = ConnectId::FIRST_GATEWAY_SLOT;
+    const NACOS: u32 = ConnectId::FIRST_VIRTUAL_SLOT;
 
     /// Clients whose stamps count from 0.
     fn clients(first_slot: u32, count: u32) -> Vec<MovableClient> {

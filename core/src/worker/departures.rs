@@ -10,7 +10,7 @@ use rollcall_protocol::model::names::ConnectId;
 
 use super::client_move::{ClientMove, MovableClient};
 use super::handover::ClientHandover;
-use super::{CoreReport, WorkerEffect, WorkerHost, gateway, turn_time};
+use super::{CoreReport, WorkerEffect, WorkerHost, table, turn_time};
 use crate::limits;
 use crate::sdk_answers::{self, MoveMethod};
 use crate::session::Event;
@@ -38,7 +38,7 @@ impl Departures {
     /// Stops accepting clients, and closes all connections within `duration`.
     pub(super) fn drain(&mut self, host: &mut impl WorkerHost, duration: Duration) {
         self.is_draining = true;
-        gateway::update(host, |table| table.stop());
+        table::update(host, |table| table.stop());
         host.perform(WorkerEffect::StopAccepting);
         host.engine_mut().enqueue(Event::Draining);
         let clients: Vec<_> = clients_by_age(host).into_iter().map(|(_, id)| id).collect();
@@ -50,7 +50,7 @@ impl Departures {
         if self.is_draining {
             return;
         }
-        gateway::update(host, |table| table.ask_to_move(round.refusal));
+        table::update(host, |table| table.ask_to_move(round.refusal));
         host.perform(WorkerEffect::EndConfigPolls);
         let movable = clients_by_age(host)
             .into_iter()
@@ -90,8 +90,8 @@ impl Departures {
             let target = handover.take_target(id);
             if id.is_grpc() {
                 send_away(host, id, target.as_deref());
-            } else if id.is_gateway() {
-                gateway::update(host, |table| table.close(id, MOVED));
+            } else if id.is_virtual() {
+                table::update(host, |table| table.close(id, MOVED));
             } else {
                 host.perform(WorkerEffect::CloseBolt(id, MOVED));
             }
@@ -130,7 +130,7 @@ fn clients_by_age(host: &mut impl WorkerHost) -> Vec<(u64, ConnectId)> {
 /// Whether closing a connection makes its client reconnect. Closing the virtual connection of a
 /// lease, a persistent instance or the DNS cache would only lose its registrations.
 fn can_move(host: &impl WorkerHost, id: ConnectId) -> bool {
-    !id.is_gateway() || host.table().can_move(id)
+    !id.is_virtual() || host.table().can_move(id)
 }
 
 /// Makes a gRPC client reconnect, to `host:port` if that is given. A client that ignores the
@@ -144,7 +144,7 @@ fn send_away(host: &mut impl WorkerHost, id: ConnectId, to: Option<&str>) {
             limits::NACOS_PROBE_TIMEOUT
         }
         None if is_notified => limits::NACOS_CLOSE_DELAY,
-        None => return gateway::update(host, |table| table.close(id, MOVED)),
+        None => return table::update(host, |table| table.close(id, MOVED)),
     };
-    gateway::update(host, |table| table.close_after(id, delay));
+    table::update(host, |table| table.close_after(id, delay));
 }

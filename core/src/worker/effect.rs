@@ -22,7 +22,7 @@ pub enum WorkerEffect<'a> {
     Stalled(Duration),
     /// Do the periodic work of the front ends.
     Sweep,
-    /// Count and log the start or the end of a gateway connection.
+    /// Count and log the start or the end of a virtual connection.
     Connection(ConnectionChange),
     /// Log that a message about a lease from this node cannot be decoded.
     MalformedLease(NodeId),

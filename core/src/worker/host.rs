@@ -33,8 +33,8 @@ impl<H: ClientIo + NodeIo> WorkerHost for H {}
 pub trait CoreParts {
     /// The observer of the engine.
     type Observer: Observer;
-    /// The host of the gateway table.
-    type Gateway: TableHost;
+    /// The host of the table of virtual connections.
+    type Outlets: TableHost;
     /// A request that waits for admission.
     type Request;
 
@@ -44,12 +44,12 @@ pub trait CoreParts {
     fn engine_mut(&mut self) -> &mut Engine<Self::Observer>;
     /// The admission control of all front ends.
     fn admission(&self) -> &RefCell<AdmissionControl<Self::Request>>;
-    /// The gateway table.
-    fn table(&self) -> impl Deref<Target = VirtualConnections<Self::Gateway>>;
+    /// The table of virtual connections.
+    fn table(&self) -> impl Deref<Target = VirtualConnections<Self::Outlets>>;
     /// Sets the table to the engine's time, gives it an input, and carries out all its effects.
     fn update_table<T>(
         &mut self,
-        input: impl FnOnce(&mut VirtualConnections<Self::Gateway>, &mut Engine<Self::Observer>) -> T,
+        input: impl FnOnce(&mut VirtualConnections<Self::Outlets>, &mut Engine<Self::Observer>) -> T,
     ) -> T;
     /// Gives the config listeners an input, and sends the notifications that become due.
     fn update_listeners(&mut self, input: impl FnOnce(&mut ConfigListeners));
@@ -74,9 +74,9 @@ pub trait ClientIo: CoreParts {
     fn grpc_input_lag(&self) -> Duration;
 
     /// The table's next timeout. Every turn reads it, so a host may cache it.
-    fn gateway_timeout(&self) -> Option<Instant>;
+    fn table_timeout(&self) -> Option<Instant>;
     /// Whether the table is not idle, or [`Self::send_frontend_messages`] has work.
-    fn has_gateway_work(&self) -> bool;
+    fn has_frontend_work(&self) -> bool;
     /// Sends the front ends' own messages to other cores and to the control executor.
     fn send_frontend_messages(&mut self);
 

@@ -13,7 +13,7 @@ use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{CoreId, Incarnation, NodeId};
 
 use super::follower_batches::FollowerBatches;
-use super::{ClusterTopology, SiblingMessage, WorkerEffect, WorkerHost, gateway, turn_time};
+use super::{ClusterTopology, SiblingMessage, WorkerEffect, WorkerHost, table, turn_time};
 use crate::leases::homes::{HomeCandidate, Homes};
 use crate::leases::{LeaseEvent, LeaseMessage};
 use crate::limits;
@@ -143,7 +143,7 @@ impl PeerDriver {
             ..*session
         });
         let homes = Homes::new(host.engine().me(), self.cores, nodes.collect());
-        gateway::on_lease_event(host, LeaseEvent::Homes(homes));
+        table::on_lease_event(host, LeaseEvent::Homes(homes));
     }
 
     /// Handles the messages of other nodes, up to the first that needs a full outbox.
@@ -177,15 +177,15 @@ impl PeerDriver {
             // An outgoing link carries only this core's messages, so the other cores need no
             // notice.
             PeerArrival::Linked(node) => {
-                host.engine_mut().stored().on_cluster_changed();
+                host.engine_mut().persistent().on_cluster_changed();
                 host.engine_mut().on_linked(node);
-                gateway::on_lease_event(host, LeaseEvent::Linked(node));
+                table::on_lease_event(host, LeaseEvent::Linked(node));
             }
             PeerArrival::Lease { sender, protocol, bytes } => {
                 let decoded = LeaseMessage::decode(&bytes, protocol, host.table().guard().keys());
                 match decoded {
                     Some(message) => {
-                        gateway::on_lease_event(host, LeaseEvent::Message(Box::new(message)))
+                        table::on_lease_event(host, LeaseEvent::Message(Box::new(message)))
                     }
                     None => host.perform(WorkerEffect::MalformedLease(sender)),
                 }

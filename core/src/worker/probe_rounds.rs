@@ -52,7 +52,7 @@ impl ProbeRounds {
     pub(super) fn poll(&mut self, host: &mut impl WorkerHost) -> bool {
         let events = host.take_probe_events();
         let is_due = self.next_timeout().is_some_and(|at| at <= turn_time(host));
-        if events.is_empty() && !is_due && !host.engine().has_stored_work() {
+        if events.is_empty() && !is_due && !host.engine().has_persistent_work() {
             return false;
         }
         for event in events {
@@ -61,10 +61,10 @@ impl ProbeRounds {
         if is_due {
             self.on_due(host);
         }
-        for effect in host.engine_mut().stored().poll() {
+        for effect in host.engine_mut().persistent().poll() {
             host.perform(WorkerEffect::Listing(effect));
         }
-        if self.next == NextRound::Unscheduled && host.engine_mut().stored().needs_rounds() {
+        if self.next == NextRound::Unscheduled && host.engine_mut().persistent().needs_rounds() {
             self.next = NextRound::At(host.read_monotonic() + limits::PROBE_ROUND_INTERVAL);
         }
         true
@@ -73,7 +73,7 @@ impl ProbeRounds {
     fn on_event(&mut self, host: &mut impl WorkerHost, event: ProbeEvent) {
         match event {
             ProbeEvent::Finished(probe, result) => {
-                host.engine_mut().stored().on_probed(&probe, result)
+                host.engine_mut().persistent().on_probed(&probe, result)
             }
             ProbeEvent::Policy(policy) => {
                 self.policy = policy.map(|it| (it, host.uptime() + limits::NODE_PORTS_TTL));
@@ -84,7 +84,7 @@ impl ProbeRounds {
 
     fn on_due(&mut self, host: &mut impl WorkerHost) {
         if self.policy_at(host.uptime()).is_some()
-            || !host.engine_mut().stored().has_probe_targets()
+            || !host.engine_mut().persistent().has_probe_targets()
         {
             return self.run_round(host);
         }
@@ -97,7 +97,7 @@ impl ProbeRounds {
     fn run_round(&mut self, host: &mut impl WorkerHost) {
         self.next = NextRound::Unscheduled;
         let policy = self.policy_at(host.uptime());
-        host.engine_mut().stored().run_round(policy);
+        host.engine_mut().persistent().run_round(policy);
     }
 
     fn policy_at(&self, uptime: Instant) -> Option<&ProbePolicy> {

@@ -11,7 +11,7 @@ use rollcall_meta_core::config_store::{ConfigKey, ConfigStore};
 use rollcall_meta_core::{MetaCommand, MetaState};
 use rollcall_protocol::model::names::{ConnectId, DataInfoId};
 
-use super::{WorkerEffect, WorkerHost, gateway};
+use super::{WorkerEffect, WorkerHost, table};
 use crate::access::{Guard, KeyChange, Revocation};
 use crate::query::AdminCommand;
 use crate::session::Event;
@@ -101,7 +101,7 @@ pub(super) fn end_expired_credentials(host: &mut impl WorkerHost) {
 fn update_keys(host: &mut impl WorkerHost) {
     if let Some(change) = reload_keys(host) {
         let principals = host.bolt_principals();
-        let revocation = Revocation { change, principals, spared: open_gateway_connections(host) };
+        let revocation = Revocation { change, principals, spared: open_virtual_connections(host) };
         host.engine_mut().enqueue(Event::KeysChanged(Arc::new(revocation)));
         host.engine_mut().handle_queued();
     }
@@ -112,7 +112,7 @@ fn reload_centers(host: &mut impl WorkerHost) {
     host.perform(WorkerEffect::Centers(centers));
 }
 
-/// Loads the access keys, and ends what they do not allow on the gateway's connections. Returns
+/// Loads the access keys, and ends what they do not allow on the virtual connections. Returns
 /// `None` if the keys have not changed.
 fn reload_keys(host: &mut impl WorkerHost) -> Option<KeyChange> {
     let before = host.table().guard().clone();
@@ -120,12 +120,12 @@ fn reload_keys(host: &mut impl WorkerHost) -> Option<KeyChange> {
     let after = Guard::new(before.keys().reloaded_at(settings, now.wall_ms)?);
     // This comes first, because a login that the new keys accept saves its registrations.
     host.perform(WorkerEffect::Keys(&after));
-    gateway::update(host, |table| table.set_guard(after.clone()));
+    table::update(host, |table| table.set_guard(after.clone()));
     host.update_listeners(|listeners| listeners.on_keys_changed(&after));
     Some(KeyChange { before, after })
 }
 
-fn open_gateway_connections(host: &impl WorkerHost) -> BTreeSet<ConnectId> {
+fn open_virtual_connections(host: &impl WorkerHost) -> BTreeSet<ConnectId> {
     let table = host.table();
     table.connection_ids().filter(|&id| table.is_open(id)).collect()
 }

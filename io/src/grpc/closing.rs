@@ -1,5 +1,5 @@
 //! Why a gRPC connection or call ends, in the terms of HTTP/2, the connection table and the
-//! gateway.
+//! front end.
 
 use rollcall_protocol::grpc::{CallError, Http2Error, Http2ErrorCode};
 use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
@@ -53,7 +53,7 @@ impl Closing {
     }
 }
 
-/// The refusal that the gateway logs and counts for an error of the transport.
+/// The refusal that the front end logs and counts for an error of the transport.
 pub(super) fn refusal(error: CallError) -> Refusal {
     let kind = match error {
         CallError::UnknownMethod => RefusalKind::NotFound,

@@ -1,9 +1,13 @@
-//! A fake node with two cores and realistic rows, for tests of the HTTP handlers.
+//! A fake node with two cores and realistic rows, for tests of the queries and of the HTTP handlers.
+//!
+//! `rollcall-admin-server` compiles this file too. A feature would compile the server a second time.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use rollcall_base::process::release::Release;
@@ -21,8 +25,10 @@ use rollcall_core::query::{
 };
 use rollcall_core::worker::client_move::ClientMove;
 use rollcall_meta_core::cluster::NodeRecord as Listed;
-use rollcall_meta_core::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
-use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaState};
+use rollcall_meta_core::config_store::{
+    BatchContext, ConfigStore, ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
+};
+use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal, MetaState, UnfilteredConfigs};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::lifetime::Registered;
 use rollcall_protocol::model::listeners::{ListenerList, ListenerRow};
@@ -34,13 +40,14 @@ use rollcall_protocol::support::listing_memory::ListingMemory;
 use rollcall_protocol::support::transfer_memory::TransferMemory;
 use rollcall_raft::raft::{LatencyTotals, RecoveryPoint};
 
-use super::api::peer_queries;
-use super::late_peers::LatePeers;
-use super::node::{
+use rollcall_admin::api::peer_queries;
+use rollcall_admin::config_store::ConfigNode;
+use rollcall_admin::late_peers::LatePeers;
+use rollcall_admin::node::{
     AdminNode, ClusterFacts, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase,
     Pending, ProposalError, ProposalOutcome, QueryError,
 };
-use super::peer_query::{AdminPeerQuery, PeerError};
+use rollcall_admin::peer_query::{AdminPeerQuery, PeerError};
 
 /// Rows of one core.
 #[derive(Default)]
@@ -302,6 +309,12 @@ fn address(text: &str) -> SocketAddr {
 }
 
 impl FakeNode {
+    fn catch_up(&self) {
+        for earlier in self.unapplied.take() {
+            self.apply(earlier).expect("it was committed");
+        }
+    }
+
     fn answer(&self, core: CoreId, query: Query) -> QueryResult {
         let cores = self.cores.borrow();
         let core = &cores[core.index()];
@@ -484,7 +497,48 @@ fn is_of(of: &Selection, row: &RegistrationRow) -> bool {
     }
 }
 
-impl AdminNode for Rc<FakeNode> {
+impl ConfigNode for FakeNode {
+    fn configs(&self) -> Ref<'_, ConfigStore> {
+        Ref::map(self.meta(), MetaState::configs)
+    }
+
+    fn write_config(&self, write: ConfigWrite) -> Pending<Result<ProposalOutcome, ProposalError>> {
+        self.catch_up();
+        let batch = self.configs().edit_batch(write.command);
+        let context = BatchContext { memory_limit: usize::MAX, writes: vec![write.context] };
+        let applied =
+            self.apply(MetaCommand::RecordedBatch(batch, context)).expect("a batch has results");
+        let result = match applied.config_results() {
+            [Err(refusal)] => Err(ProposalError::Refused(MetaRefusal::Config(refusal.clone()))),
+            _ => Ok(ProposalOutcome { applied, affected: 2 }),
+        };
+        Box::pin(std::future::ready(result))
+    }
+
+    fn config_versions(&self, query: VersionQuery) -> Pending<Result<VersionPage, QueryError>> {
+        let all = self.versions.borrow();
+        let of_key =
+            all.iter().rev().filter(|it| query.key.as_ref().is_none_or(|key| *key == it.key));
+        let total = of_key.clone().count();
+        let page = of_key
+            .filter(|it| query.below.is_none_or(|id| it.id < id))
+            .skip(query.skip)
+            .take(query.limit);
+        let versions: Vec<_> = page.map(ConfigVersion::summary).collect();
+        let may_lack_later = query.checks_gaps
+            && versions.first().zip(query.below).is_some_and(|(first, below)| {
+                (first.id..below).any(|id| all.iter().all(|it| it.id != id))
+            });
+        Box::pin(std::future::ready(Ok(VersionPage { total, versions, may_lack_later })))
+    }
+
+    fn config_version(&self, id: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>> {
+        let version = self.versions.borrow().iter().find(|it| it.id == id).cloned();
+        Box::pin(std::future::ready(Ok(version)))
+    }
+}
+
+impl AdminNode for FakeNode {
     fn facts(&self) -> NodeFacts {
         self.facts.borrow().clone()
     }
@@ -516,17 +570,14 @@ impl AdminNode for Rc<FakeNode> {
     }
 
     fn query_core(&self, core: CoreId, query: Query) -> Pending<Result<QueryResult, QueryError>> {
-        let node = Self::clone(self);
         self.now.set(self.now.get() + self.query_duration);
         self.queries.set(self.queries.get() + 1);
-        Box::pin(async move {
-            match node.unresponsive {
-                Some(unresponsive) if unresponsive == core => {
-                    Err(QueryError { core: Some(core), why: "it is busy".into() })
-                }
-                _ => Ok(node.answer(core, query)),
+        Box::pin(std::future::ready(match self.unresponsive {
+            Some(unresponsive) if unresponsive == core => {
+                Err(QueryError { core: Some(core), why: "it is busy".into() })
             }
-        })
+            _ => Ok(self.answer(core, query)),
+        }))
     }
 
     fn execute(&self, command: AdminCommand) -> Pending<Result<u64, QueryError>> {
@@ -581,37 +632,8 @@ impl AdminNode for Rc<FakeNode> {
         Box::pin(std::future::ready(Err("the fake node is not in a cluster".to_owned())))
     }
 
-    fn write_config(&self, write: ConfigWrite) -> Pending<Result<ProposalOutcome, ProposalError>> {
-        let command = self.meta().configs().without_context(&write, usize::MAX);
-        self.propose(MetaCommand::Config(command.expect("no memory limit")))
-    }
-
-    fn config_versions(&self, query: VersionQuery) -> Pending<Result<VersionPage, QueryError>> {
-        let all = self.versions.borrow();
-        let of_key =
-            all.iter().rev().filter(|it| query.key.as_ref().is_none_or(|key| *key == it.key));
-        let total = of_key.clone().count();
-        let page = of_key
-            .filter(|it| query.below.is_none_or(|id| it.id < id))
-            .skip(query.skip)
-            .take(query.limit);
-        let versions: Vec<_> = page.map(ConfigVersion::summary).collect();
-        let may_lack_later = query.checks_gaps
-            && versions.first().zip(query.below).is_some_and(|(first, below)| {
-                (first.id..below).any(|id| all.iter().all(|it| it.id != id))
-            });
-        Box::pin(std::future::ready(Ok(VersionPage { total, versions, may_lack_later })))
-    }
-
-    fn config_version(&self, id: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>> {
-        let version = self.versions.borrow().iter().find(|it| it.id == id).cloned();
-        Box::pin(std::future::ready(Ok(version)))
-    }
-
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {
-        for earlier in self.unapplied.take() {
-            self.apply(earlier).expect("it was committed");
-        }
+        self.catch_up();
         let applied = self.apply(command);
         let proposed = applied.map(|applied| ProposalOutcome { applied, affected: 2 });
         Box::pin(std::future::ready(proposed))
@@ -627,4 +649,12 @@ fn listed(core: &FakeCore, service: &DataInfoId) -> QueryResult {
         is_complete: true,
         has_room: true,
     })
+}
+
+/// Runs a future that is immediately ready.
+pub(super) fn run_ready<T>(future: impl Future<Output = T>) -> T {
+    match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(value) => value,
+        Poll::Pending => panic!("the fake node answers at once"),
+    }
 }

@@ -8,20 +8,19 @@ mod nodes;
 use rollcall_protocol::model::names::NodeId;
 
 use super::node::{ClusterFacts, NodeFacts, NodePhase, SlotFacts, label};
-pub(super) use nodes::{
-    NodeLine, node_lines, state, unhealthy_nodes, voter_address, voter_down, voter_label,
-};
+pub use nodes::{NodeLine, node_lines, state, voter_address};
+pub(crate) use nodes::{unhealthy_nodes, voter_down, voter_label};
 
 /// One reason why a cluster or a standalone node is not healthy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Fault {
-    pub(super) kind: FaultKind,
+pub struct Fault {
+    pub kind: FaultKind,
     /// One sentence for the operator.
-    pub(super) text: String,
+    pub text: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FaultKind {
+pub enum FaultKind {
     NodeDown,
     NodeUnready,
     NodeDegraded,
@@ -32,7 +31,7 @@ pub(super) enum FaultKind {
 
 impl FaultKind {
     /// Each kind with its label in the metrics.
-    pub(super) const ALL: [(Self, &str); 6] = [
+    pub(crate) const ALL: [(Self, &str); 6] = [
         (Self::NodeDown, "node_down"),
         (Self::NodeUnready, "node_unready"),
         (Self::NodeDegraded, "node_degraded"),
@@ -48,17 +47,17 @@ impl FaultKind {
 
 /// What a node knows about its own health and that of its cluster.
 #[derive(Clone, Copy)]
-pub(super) struct HealthInputs<'a> {
-    pub(super) facts: &'a NodeFacts,
+pub struct HealthInputs<'a> {
+    pub facts: &'a NodeFacts,
     /// `None` on a standalone node.
-    pub(super) cluster: Option<&'a ClusterFacts>,
-    pub(super) is_push_stopped: bool,
+    pub cluster: Option<&'a ClusterFacts>,
+    pub is_push_stopped: bool,
     /// The members that did not respond, if the caller has queried them.
-    pub(super) silent: &'a [NodeId],
+    pub silent: &'a [NodeId],
 }
 
 /// Every fault, those of nodes first.
-pub(super) fn all(inputs: HealthInputs<'_>) -> Vec<Fault> {
+pub fn all(inputs: HealthInputs<'_>) -> Vec<Fault> {
     let HealthInputs { facts, cluster, .. } = inputs;
     let mut faults = match cluster {
         Some(cluster) => of_nodes(facts, cluster, inputs.silent),
@@ -80,7 +79,7 @@ pub(super) fn all(inputs: HealthInputs<'_>) -> Vec<Fault> {
 }
 
 /// Why this node is unready or degraded, the most serious reason first.
-pub(super) fn own_reasons(facts: &NodeFacts) -> Vec<String> {
+pub fn own_reasons(facts: &NodeFacts) -> Vec<String> {
     let reasons = facts.unready_reason.iter().chain(&facts.degraded_reasons);
     reasons.cloned().collect()
 }

@@ -1,37 +1,33 @@
-//! The HTTP server for operators and for server discovery: health, diagnostics, admin changes,
-//! metrics and the web console.
+//! What operators can read and change: the handlers of the admin API, the metrics, and the operations behind
+//! them. `rollcall-admin-server` routes requests here.
 //!
-//! As in SOFARegistry, each role has its own port and route table. No registry state lives here:
-//! the handlers query the cores through [`AdminNode`] and aggregate the results.
+//! No registry state lives here: the handlers query the cores through [`AdminNode`] and aggregate the results.
 //!
-//! `server` finds a request in its route table, authorizes it with `auth`, and calls a handler in
-//! `api` or `console`.
-//!
-//! The reads and changes themselves lie below the server and never import it, because clients need
-//! them too: [`operations`], and the cluster-wide `queries` that they are built on.
+//! The reads and changes themselves never import `api` or `auth`, because clients need them too:
+//! [`catalog`], [`config_store`], [`operations`], and the cluster-wide `queries` that they are built on.
 //!
 //! This crate is internal to the `rollcall` binary and may change in any release.
 //! It may use the `core` crates, `rollcall-io`, `rollcall-base` and `rollcall-raft`.
 #![forbid(unsafe_code)]
 
 pub mod api;
-mod auth;
+pub mod auth;
+pub mod catalog;
 pub mod config_store;
-pub mod console;
-mod faults;
-mod late_peers;
+pub mod faults;
+pub mod late_peers;
 pub mod metrics;
-mod node;
+pub mod node;
 pub mod operations;
-mod peer_query;
-mod queries;
+pub mod peer_query;
+pub mod queries;
 mod readiness;
-mod server;
 
 #[cfg(test)]
-mod fake;
+extern crate self as rollcall_admin;
 #[cfg(test)]
-mod tests;
+#[allow(dead_code, reason = "the tests of the admin server use the rest")]
+mod fake;
 
 pub use late_peers::LatePeers;
 pub use node::{
@@ -41,15 +37,14 @@ pub use node::{
 };
 pub use peer_query::{AdminPeerQuery, PeerError};
 use rollcall_cluster::link::Roles;
-pub use server::AdminServer;
 
 pub use api::centers::configure as configure_center;
 pub use api::nacos::moves::redirects;
 pub use operations::audit::audit_change;
 pub use operations::dns_names::resolve as services_named;
 pub use queries::gather::counts;
+pub use queries::survey::listen_statuses::cluster_listens;
 pub use readiness::readiness;
-pub use server::routes::is_nacos_admin_path;
 
 /// The SOFARegistry server that an HTTP port stands in for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -4,7 +4,7 @@
 //! correct. Histograms have buckets only in the total, and just a sum and count per core, which
 //! keeps scrapes of many cores small.
 
-pub(crate) mod centers;
+pub mod centers;
 mod cluster;
 mod config_store;
 mod links;
@@ -24,14 +24,14 @@ use super::faults::{self, Fault, FaultKind, HealthInputs};
 use super::node::{ClusterFacts, NodeFacts, NodePhase};
 
 /// The number of HTTP responses, by role and status.
-pub(crate) type ResponseCounts = BTreeMap<(Role, u16), u64>;
+pub type ResponseCounts = BTreeMap<(Role, u16), u64>;
 
 /// The content type of a scrape.
-pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Renders a scrape. `cores` is `None` if a core did not respond: partial sums would look like
 /// counter resets.
-pub(crate) fn exposition(
+pub fn exposition(
     cores: Option<&[Stats]>,
     facts: &NodeFacts,
     member: Option<&ClusterFacts>,
@@ -249,7 +249,7 @@ mod tests {
     use super::*;
     use crate::DiscoveryPreference;
 
-    pub(super) fn facts() -> NodeFacts {
+    pub(crate) fn facts() -> NodeFacts {
         NodeFacts {
             cores: 2,
             phase: NodePhase::Serving,

@@ -21,7 +21,6 @@ use rollcall_core::worker::client_move::ClientMove;
 use rollcall_io::links::LinkEndpoint;
 use rollcall_io::tls::TlsClientFiles;
 use rollcall_meta_core::cluster::NodeRecord as Listed;
-use rollcall_meta_core::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
 use rollcall_meta_core::consensus::NotCommitted;
 use rollcall_meta_core::membership::{AbsentNode, Shortfall, UnhealthyNode};
 use rollcall_meta_core::state::OversizedSetting;
@@ -123,16 +122,6 @@ pub trait AdminNode: 'static {
     /// Commits a command durably and applies it. On success, `meta` and every core of this node
     /// reflect it.
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>>;
-
-    /// Like [`Self::propose`], for config entries. Each change is audited and becomes a version.
-    fn write_config(&self, write: ConfigWrite) -> Pending<Result<ProposalOutcome, ProposalError>>;
-
-    /// A page of the history, with every change that `meta` reflects. A node that was away lacks some
-    /// until it has fetched them. It checks no permission.
-    fn config_versions(&self, query: VersionQuery) -> Pending<Result<VersionPage, QueryError>>;
-
-    /// The version with this id, of any entry. It checks no permission.
-    fn config_version(&self, id: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>>;
 }
 
 /// A command that was applied.
@@ -340,7 +329,7 @@ pub struct ClusterFacts {
 
 impl ClusterFacts {
     /// The warning that the loss of a session node would not fit. It is no fault, because all clients are served.
-    pub(crate) fn failover_warning(&self) -> Option<String> {
+    pub fn failover_warning(&self) -> Option<String> {
         let Shortfall { lost, missing_bytes } = self.failover_shortfall?;
         let node = label(self.nodes.iter().find(|it| it.id == lost)?);
         Some(format!(
@@ -350,7 +339,7 @@ impl ClusterFacts {
     }
 
     /// The name of a member, or of a former member that is expected back.
-    pub(crate) fn name_of(&self, id: NodeId) -> Option<&Name> {
+    pub fn name_of(&self, id: NodeId) -> Option<&Name> {
         let absent = self.absent.iter().map(|it| &it.node);
         let mut nodes = self.nodes.iter().chain(absent);
         nodes.find(|it| it.id == id).map(|it| &it.name)
@@ -358,7 +347,7 @@ impl ClusterFacts {
 }
 
 /// How messages refer to a node: `n3 (10.0.0.3:9610)`.
-pub(crate) fn label(node: &Listed) -> String {
+pub fn label(node: &Listed) -> String {
     format!("{} ({})", node.name, node.advertised.links)
 }
 

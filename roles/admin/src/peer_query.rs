@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use catalog::{CatalogPeerQuery, PageRequest, ScanFilter};
 pub(super) use scan::{RowFilter, ScanPosition, ScanRequest, ScanTable};
-pub(super) use scope::{ScopedQuery, ServiceScope};
+pub use scope::{ScopedQuery, ServiceScope};
 
 /// A query that a node sends to a peer on behalf of a caller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -144,9 +144,9 @@ pub enum OperatorQuery {
 /// The kinds of registrations to include.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct RegistrationKinds {
-    pub(super) subscribers: bool,
+    pub subscribers: bool,
     pub(super) watchers: bool,
-    pub(super) publishers: bool,
+    pub publishers: bool,
 }
 
 /// A query that is sent to every node, and whose results are merged.
@@ -188,18 +188,18 @@ pub enum Survey {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ConnectionFilter {
     /// An address, with or without a port, or a prefix of one.
-    pub(super) address: String,
+    pub address: String,
     /// The application name.
-    pub(super) app: TextMatch,
-    pub(super) zone: String,
-    pub(super) protocol: String,
+    pub app: TextMatch,
+    pub zone: String,
+    pub protocol: String,
     /// The page starts after this address.
-    pub(super) after: Option<SocketAddr>,
+    pub after: Option<SocketAddr>,
 }
 
 /// A case-insensitive substring, or an exact value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum TextMatch {
+pub enum TextMatch {
     Part(String),
     Whole(String),
 }

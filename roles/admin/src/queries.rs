@@ -1,9 +1,9 @@
 //! Reads the registry from the cores of this node and from the other nodes.
 
-pub(crate) mod copies;
-pub(crate) mod failovers;
-pub(crate) mod gather;
-pub(crate) mod peers;
-pub(crate) mod scan;
-pub(crate) mod scoped;
-pub(crate) mod survey;
+pub mod copies;
+pub mod failovers;
+pub mod gather;
+pub mod peers;
+pub mod scan;
+pub mod scoped;
+pub mod survey;

@@ -17,7 +17,7 @@ use rollcall_protocol::refusal::Refusal;
 
 pub use control::{
     ClientConfigWrite, ControlRequest, ControlResponse, GroupNames, NodeReadiness, OverrideRequest,
-    StoreRequest,
+    PersistentRequest,
 };
 
 /// A message between two executors.

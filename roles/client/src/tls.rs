@@ -59,9 +59,9 @@ impl Tls {
         let Some((certificate, key)) = &self.shown else {
             return Ok(builder.with_no_client_auth());
         };
-        let text = pem::normalize_key(&read(key)?).map_err(|why| file_error(key, why))?;
+        let text = pem::text(&read(key)?).map_err(|why| file_error(key, why))?;
         let held = PrivateKeyDer::from_pem_slice(text.as_bytes())
-            .map_err(|error| file_error(key, error))?;
+            .map_err(|error| file_error(key, format!("{} ({error})", pem::NO_KEY)))?;
         let config = builder.with_client_auth_cert(certificates(certificate)?, held);
         config.map_err(|error| file_error(key, error))
     }
@@ -96,10 +96,10 @@ fn read(file: &Path) -> Result<Vec<u8>, Error> {
 }
 
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let text = pem::normalize(&read(file)?).map_err(|why| file_error(file, why))?;
+    let text = pem::text(&read(file)?).map_err(|why| file_error(file, why))?;
     let found = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>();
     let found = found.map_err(|error| file_error(file, error))?;
-    if found.is_empty() { Err(file_error(file, "contains no certificate")) } else { Ok(found) }
+    if found.is_empty() { Err(file_error(file, pem::NO_CERTIFICATE)) } else { Ok(found) }
 }
 
 fn file_error(file: &Path, why: impl fmt::Display) -> Error {

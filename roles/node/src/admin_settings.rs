@@ -22,7 +22,7 @@ use rollcall_base::config::Config;
 use rollcall_base::config::redaction::register_public_name;
 use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_core::limits;
-use rollcall_core::persistent::StoredWriter;
+use rollcall_core::persistent::PersistentEditor;
 use rollcall_core::worker::ToCore;
 use rollcall_io::executor::rt;
 use rollcall_io::host;
@@ -31,7 +31,7 @@ use rollcall_meta_core::cluster::ClusterId;
 use rollcall_meta_core::config_store::{ConfigCommand, ConfigKey, ConfigStore};
 use rollcall_meta_core::memory::ConfigMemory;
 use rollcall_meta_core::state::InstanceMemory;
-use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
+use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal, MetaState, UnfilteredConfigs};
 use rollcall_protocol::model::names::{CoreId, DataInfoId};
 use rollcall_protocol::support::backoff::Backoff;
 use rollcall_protocol::support::budget::MemoryBudget;
@@ -187,7 +187,7 @@ impl AdminSettings {
 
     /// The replies arrive when all cores have applied the current stored values.
     pub(crate) fn sync_values(&self) -> CoreReplies {
-        self.cores.request_all(|ticket| ToCore::Apply(ticket, StoredWriter::barrier()))
+        self.cores.request_all(|ticket| ToCore::Apply(ticket, PersistentEditor::barrier()))
     }
 
     /// Replaces the whole state, here and on the cores.

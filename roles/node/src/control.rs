@@ -6,12 +6,11 @@
 
 mod admin_node;
 mod cluster_ports;
-mod config_store_writes;
 mod core_health;
 mod core_requests;
 mod logins;
+mod persistent_writes;
 mod pressure;
-mod stored_writes;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::net::SocketAddr;
@@ -35,6 +34,7 @@ use rollcall_io::executor::signal::{Signals, StopRequest};
 use rollcall_io::executor::{Wakeup, rt};
 use rollcall_io::host::cpu_wait::CpuWaitMeter;
 use rollcall_io::log_limit::LogLimiter;
+use rollcall_meta_core::UnfilteredConfigs;
 use rollcall_meta_core::auth::LoginLink;
 use rollcall_meta_core::membership::{Event, Problem};
 use rollcall_meta_core::stop::{StopProgress, StopSequence, StopStage};
@@ -47,7 +47,7 @@ use crate::login_setup::LoginSetup;
 use crate::membership::{ClusterMember, LocalNode};
 use cluster_ports::PeerPorts;
 use core_health::CoreHealth;
-use stored_writes::StoredWrites;
+use persistent_writes::PersistentWrites;
 
 pub(crate) use admin_node::initial_facts;
 pub(crate) use cluster_ports::STANDALONE_NODE;
@@ -87,7 +87,7 @@ pub(crate) struct Control {
     failover_log: LogLimiter,
     /// The changes of the admin settings that exceeded a limit.
     refused_settings: Rc<Cell<u64>>,
-    stored: StoredWrites,
+    persistent: PersistentWrites,
     /// The addresses of all of this node's listeners.
     listeners: Rc<[SocketAddr]>,
     peer_ports: RefCell<PeerPorts>,
@@ -122,7 +122,7 @@ impl Control {
             remote_names: RemoteNames::default(),
             failover_log: LogLimiter::new(FAILOVER_LINES_MAX, Duration::from_secs(10)),
             refused_settings: Rc::default(),
-            stored: StoredWrites::default(),
+            persistent: PersistentWrites::default(),
             listeners,
             peer_ports: RefCell::default(),
             tls,

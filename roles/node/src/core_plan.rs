@@ -21,17 +21,18 @@ use rollcall_io::host::{memory_bytes, random};
 use rollcall_io::links::LinkEndpoint;
 use rollcall_io::net::{NetOptions, TransportKind};
 use rollcall_io::tls::{ClientRevocations, LinkTls, PortTls, TlsClientFiles};
+use rollcall_meta_core::UnfilteredConfigs;
 use rollcall_protocol::model::names::{Name, NodeCore, NodeId};
 use rollcall_protocol::support::budget::MemoryBudget;
 use rollcall_protocol::support::listing_memory::ListingMemory;
 use rollcall_protocol::support::tables::Seed;
 use rollcall_protocol::support::transfer_memory::TransferMemory;
+use rollcall_session::admission::SharedAdmission;
 use rollcall_session::apis::ApiOptions;
 use rollcall_session::bolt::ClientHandler;
 use rollcall_session::bolt::cancel::CancelPolicy;
 use rollcall_session::connections::ConnectionLog;
 use rollcall_session::dns;
-use rollcall_session::gateway::SharedAdmission;
 
 use crate::control;
 use crate::data_directory::PersistedState;
@@ -113,7 +114,7 @@ impl CorePlan {
                 compress_pushes: config.nacos.compress_pushes,
                 probe_networks: config.nacos.probe_networks.0.clone(),
                 admin_port: ports.admin_port(),
-                is_admin_path: admin::is_nacos_admin_path,
+                is_admin_path: rollcall_admin_server::is_nacos_admin_path,
                 access: AccessPolicy {
                     local_token: persisted.local_token,
                     ..AccessPolicy::from_config(config).with_root(persisted.root)

@@ -196,8 +196,7 @@ async fn open_core(
     let settings = NetOptions { tls: plan.nacos_tls, ..plan.settings };
     let served = apis.serve(listeners.nacos, plan.transport, settings);
     served.map_err(|error| listener_failed("gRPC and HTTP", assignment, &error))?;
-    let dns =
-        Dns::start(&apis.gateway, listeners.dns, plan.seed, plan.dns, &assignment.wake_handle);
+    let dns = Dns::start(&apis.shared, listeners.dns, plan.seed, plan.dns, &assignment.wake_handle);
     Ok(worker.with_dns(dns.map_err(|error| listener_failed("DNS", assignment, &error))?))
 }
 
@@ -222,11 +221,11 @@ async fn prepare_core(
 ) -> Result<Worker, StartError> {
     let journals = &plan.setup.journals;
     let mut handler = plan
-        .recover_core(assignment, Rc::clone(&apis.gateway.requests))
+        .recover_core(assignment, Rc::clone(&apis.shared.requests))
         .map_err(StartError::unavailable)?;
     handler.permissions = BoltPermissions::new(
-        Rc::clone(apis.gateway.guard()),
-        Arc::clone(apis.gateway.node_guard()),
+        Rc::clone(&apis.shared.auth.guard),
+        Arc::clone(apis.shared.auth.node_guard()),
     );
     let path = journals.path_of(assignment.core);
     let files = match journals.durability() {

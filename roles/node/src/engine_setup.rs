@@ -17,10 +17,10 @@ use rollcall_meta_core::MetaState;
 use rollcall_protocol::model::names::{CoreId, Interner, Name};
 use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::support::tables::Seed;
+use rollcall_session::admission::SharedAdmission;
 use rollcall_session::bolt::ClientHandler;
 use rollcall_session::bolt::cancel::CancelPolicy;
 use rollcall_session::connections::MakeListeners;
-use rollcall_session::gateway::SharedAdmission;
 
 /// The configuration of the engines of all cores.
 #[derive(Clone)]
@@ -66,7 +66,7 @@ impl EngineSetup {
         let options = EngineOptions { me, cores, seed };
         let mut engine =
             Engine::new(options, Clock::now(), session, data, ChangeTracer::new(me.core));
-        engine.stored().load(self.listing.clone());
+        engine.persistent().load(self.listing.clone());
         let listeners = (self.listeners)(me.core);
         let zone = Name::clone(&self.zone);
         let cancel_policy = self.cancel_policy.clone();

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_admin::operations::access::temporary_key;
-use rollcall_admin::{self as admin, AdminServer, Role, console};
+use rollcall_admin::{self as admin, Role};
+use rollcall_admin_server::AdminServer;
 use rollcall_base::config::Config;
 use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::http::access::AccessPolicy;
@@ -147,8 +148,7 @@ fn serve_http(
     http: Vec<(Role, Vec<HttpListener>)>,
     mut client_handoff: Option<HandoffChannel>,
 ) -> Result<Vec<HttpServer>, StartError> {
-    let node: Rc<dyn rollcall_admin::AdminNode> = Rc::clone(control) as _;
-    let admin = AdminServer::new(node, access);
+    let admin = AdminServer::new(control.clone(), access);
     rt::spawn(admin.record_history());
     let mut servers = Vec::with_capacity(http.len());
     for (role, listeners) in http {
@@ -160,7 +160,8 @@ fn serve_http(
             tracing::info!(target: "rollcall::node", role = role.as_str(), protocol = "http", %address, "listening");
         }
         if let (Role::Session, Some(address)) = (role, server.addresses().next()) {
-            let url = console::url(address, config.node.advertise.as_ref(), config.tls.http);
+            let url =
+                rollcall_console::url(address, config.node.advertise.as_ref(), config.tls.http);
             tracing::info!(target: "rollcall::node", %url, "web console available");
         }
         servers.push(server);

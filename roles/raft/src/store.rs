@@ -14,7 +14,7 @@ use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTran
 use rollcall_meta_core::FileFormat;
 use rollcall_meta_core::cluster::ClusterId;
 use rollcall_meta_core::config_store::{ConfigStore, ConfigVersion, EntryLayout};
-use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_meta_core::{MetaCommand, MetaState, UnfilteredConfigs};
 
 use crate::database::{
     DatabaseSpec, METADATA, OpenError, OpenedDatabase, begin_write, decode, encode, read_metadata,

@@ -31,8 +31,8 @@ use rollcall_protocol::sofa::{
     self, Acknowledgement, Glance, MessageError, register_response, server_exception,
 };
 
+use crate::admission::SharedAdmission;
 use crate::connections::ConnectionListener;
-use crate::gateway::SharedAdmission;
 use crate::permissions::BoltPermissions;
 use admission::FrameOrigin;
 use cancel::CancelPolicy;
@@ -360,7 +360,7 @@ impl ClientHandler {
     /// Logs a refused registration, with a rate limit. Other front ends count their own refusals.
     pub fn log_refusal(&mut self, connect_id: ConnectId, refused: &RefusedRegistration) {
         let RefusedRegistration { refusal, service, app, .. } = refused;
-        if !connect_id.is_gateway() {
+        if !connect_id.is_virtual() {
             self.count_refusal(refusal.kind());
         }
         if let Some(peer) = self.engine.session().peer(connect_id)

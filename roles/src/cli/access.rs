@@ -8,9 +8,8 @@ use std::io::Read;
 use std::path::Path;
 
 use rollcall_base::admin_api::access::{AcceptedTokens, KeyDescription, KeyPreview};
-use rollcall_base::config::password_text::likely_mistakes;
 use rollcall_base::http::time::utc;
-use rollcall_base::output::{Output, warn};
+use rollcall_base::output::Output;
 use rollcall_protocol::encoding::saved_text;
 use serde_json::json;
 
@@ -132,19 +131,9 @@ fn key_lines(name: &str, secret: Option<String>) -> [String; 2] {
     [format!("access key  {name}"), secret]
 }
 
-/// A JSON object with the password in a file. Warns of characters that may not be meant.
+/// A JSON object with the password in a file.
 fn password_body(path: &Path) -> Result<String, Error> {
-    let password = read_secret(path)?;
-    let mistakes = likely_mistakes(&password);
-    if !mistakes.is_empty() {
-        let source = if path == Path::new("-") { Path::new("standard input") } else { path };
-        warn(&format!(
-            "the password from {} {}; it is sent exactly as written",
-            source.display(),
-            mistakes.join(" and ")
-        ));
-    }
-    Ok(json!({ "password": password }).to_string())
+    Ok(json!({ "password": read_secret(path)? }).to_string())
 }
 
 /// The text of a file, or of standard input for `-`, without its line end.

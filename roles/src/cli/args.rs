@@ -11,6 +11,7 @@ mod config_store;
 mod config_sync;
 mod emergency;
 mod flags;
+mod gray_and_draft_topics;
 mod groups;
 mod guesses;
 pub mod help;
@@ -19,7 +20,6 @@ mod import_nacos;
 mod instance;
 pub mod manual;
 mod period;
-mod release_topics;
 mod services;
 mod topics;
 

@@ -315,8 +315,14 @@ impl CertificateFolder {
     }
 
     fn issuer(&self, authority: &str) -> Result<Issuer<'static, KeyPair>, CertificateError> {
-        let key = KeyPair::from_pem(&self.read(authority, "key")?)?;
-        Ok(Issuer::from_ca_cert_pem(&self.read(authority, "pem")?, key)?)
+        let unusable = |extension, why: &str, error: rcgen::Error| {
+            let error = io::Error::other(format!("{why} ({error})"));
+            CertificateError::File(self.file(authority, extension), error)
+        };
+        let key = KeyPair::from_pem(&self.read(authority, "key")?)
+            .map_err(|error| unusable("key", pem::NO_KEY, error))?;
+        Issuer::from_ca_cert_pem(&self.read(authority, "pem")?, key)
+            .map_err(|error| unusable("pem", pem::NO_CERTIFICATE, error))
     }
 
     fn file(&self, name: &str, extension: &str) -> PathBuf {
@@ -325,8 +331,7 @@ impl CertificateFolder {
 
     fn read(&self, name: &str, extension: &str) -> Result<String, CertificateError> {
         let file = self.file(name, extension);
-        let normalize = if extension == "key" { pem::normalize_key } else { pem::normalize };
-        let text = fs::read(&file).and_then(|bytes| normalize(&bytes).map_err(io::Error::other));
+        let text = fs::read(&file).and_then(|bytes| pem::text(&bytes).map_err(io::Error::other));
         text.map_err(|error| CertificateError::File(file, error))
     }
 

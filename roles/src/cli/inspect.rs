@@ -3,12 +3,12 @@
 mod digest;
 mod registrations;
 
-use rollcall_admin::console::figures;
 use rollcall_base::admin_api::services::{
     ClientList, ConnectedClient, RegistrationList, ServiceEntry, ServiceList,
 };
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::output::{Output, warn};
+use rollcall_console::figures;
 use rollcall_core::query::contains_ignoring_case;
 use rollcall_protocol::model::names::DataInfoId;
 use serde_json::json;

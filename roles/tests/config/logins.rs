@@ -35,14 +35,14 @@ fn a_first_password_is_an_access_policy_and_is_never_printed() {
 fn a_password_file_is_read_as_editors_save_it_and_only_by_a_node() {
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
     let path = file.path().display().to_string();
-    for (saved, password, warnings) in
-        [("a b\n", "a b", 0), ("\u{feff}密码\r\n", "密码", 0), ("'a'", "'a'", 1)]
+    for (saved, password) in
+        [("a b\n", "a b"), ("\u{feff}密码\r\n", "密码"), ("a \r\n\r\n", "a "), ("'a'", "'a'")]
     {
         fs::write(&file, saved).expect("a file of ours");
 
         let config = load(&[(FILE, &path)]).expect("valid");
 
-        assert_eq!(config.warnings().len(), warnings);
+        assert_eq!(config.warnings(), [""; 0]);
         assert!(config.access.first_user.is_some_and(|it| it.password.reveal() == password));
     }
     assert!(Config::load_for_command(None, [variable(FILE, "/missing")], []).is_ok());

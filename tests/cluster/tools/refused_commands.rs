@@ -194,8 +194,9 @@ fn read_request(stream: &TcpStream) {
     let mut reader = BufReader::new(stream);
     let head = reader.by_ref().lines().map_while(Result::ok);
     let head = head.take_while(|line| !line.is_empty());
-    let lengths =
-        head.filter_map(|line| line.strip_prefix("Content-Length: ")?.parse::<u64>().ok());
+    let lengths = head.filter_map(|line| {
+        line.to_lowercase().strip_prefix("content-length: ")?.parse::<u64>().ok()
+    });
     let length = lengths.sum();
     let _ = reader.take(length).read_to_end(&mut Vec::new());
 }

@@ -19,7 +19,7 @@ impl ClientInput {
         match self {
             Self::Bolt(session::Event::Request { request, .. }) => request.data_info_id(),
             Self::Bolt(_) => None,
-            Self::Gateway(input) => input.grpc_service(),
+            Self::Frontend(input) => input.grpc_service(),
         }
     }
 }
@@ -59,8 +59,8 @@ impl SimHost<'_> {
     fn handle_input(&mut self, input: ClientInput) {
         match input {
             ClientInput::Bolt(event) => self.state_mut().on_bolt_event(event),
-            ClientInput::Gateway(input) => {
-                self.world.on_gateway_input(self.node, self.core, *input)
+            ClientInput::Frontend(input) => {
+                self.world.on_frontend_input(self.node, self.core, *input)
             }
         }
     }
@@ -75,7 +75,7 @@ impl SimWorld {
                 self.load.on_response(self.now.monotonic, (node, *connect_id), *reply_to, false);
             }
             ClientInput::Bolt(_) => unreachable!("only requests are refused"),
-            ClientInput::Gateway(input) => self.fleet.shed(input),
+            ClientInput::Frontend(input) => self.fleet.shed(input),
         }
     }
 
@@ -85,7 +85,7 @@ impl SimWorld {
             ClientInput::Bolt(session::Event::Request { connect_id, request, .. }) => {
                 (*connect_id, request)
             }
-            ClientInput::Gateway(input) => return self.fleet.traits_of(input, REQUEST_BYTES),
+            ClientInput::Frontend(input) => return self.fleet.traits_of(input, REQUEST_BYTES),
             ClientInput::Bolt(_) => return None,
         };
         let is_write = matches!(request, ClientRequest::Publisher { .. });

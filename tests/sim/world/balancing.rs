@@ -86,7 +86,7 @@ impl SimWorld {
             return SessionLoads::default();
         }
         let connections =
-            |it: &SimCore| (it.bolt.ids().count() + it.gateway.table.connection_count()) as u64;
+            |it: &SimCore| (it.bolt.ids().count() + it.frontend.table.connection_count()) as u64;
         self.processes
             .iter()
             .flatten()

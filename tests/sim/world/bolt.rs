@@ -69,7 +69,7 @@ impl SimCore {
                 let Some(socket) = self.bolt.open_mut(*connect_id) else {
                     return;
                 };
-                let guard = self.gateway.table.guard();
+                let guard = self.frontend.table.guard();
                 if let Some((permission, service)) = request.required_permission()
                     && !guard.allows(socket.principal.as_ref(), permission, service)
                 {

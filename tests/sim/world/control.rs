@@ -14,7 +14,7 @@ use rollcall_meta_core::membership::{
     Action, Event, LocalStatus, Membership, MembershipOptions, Notice, Phase, Source,
 };
 use rollcall_meta_core::stop::{StopProgress, StopSequence, StopStage};
-use rollcall_meta_core::{MetaCommand, MetaState, drained};
+use rollcall_meta_core::{MetaCommand, MetaState, UnfilteredConfigs, drained};
 use rollcall_protocol::machine::{Instant, Machine};
 use rollcall_protocol::model::names::{CoreId, NodeId};
 

@@ -21,7 +21,7 @@ use rollcall_protocol::support::tables::Seed;
 use super::NEVER;
 use super::bolt::BoltPort;
 use super::channels::SlowChannel;
-use super::clients::fleet::{GatewayInput, SimGateway};
+use super::clients::fleet::{FrontendInput, SimFrontend};
 use super::faults::omissions::CoreObserver;
 use super::faults::slow_cores::SlowCore;
 use super::host::SimHost;
@@ -33,7 +33,7 @@ const STALL_NS: u64 = limits::STALL_THRESHOLD.as_nanos() as u64;
 /// What a core reads from its clients.
 pub(super) enum ClientInput {
     Bolt(session::Event),
-    Gateway(Box<GatewayInput>),
+    Frontend(Box<FrontendInput>),
 }
 
 type SimMachine = WorkerMachine<ClientInput>;
@@ -45,7 +45,7 @@ pub(super) struct SimCore {
     pub(super) engine: Engine<CoreObserver>,
     pub(super) admission: RefCell<AdmissionControl<ClientInput>>,
     pub(super) bolt: BoltPort,
-    pub(super) gateway: SimGateway,
+    pub(super) frontend: SimFrontend,
     pub(super) follower: Follower,
     pub(super) disk: JournalDisk,
     /// `None` if its turns take no time.
@@ -69,7 +69,7 @@ impl SimCore {
     pub(super) fn new(
         options: WorkerOptions,
         engine: Engine<CoreObserver>,
-        gateway: SimGateway,
+        frontend: SimFrontend,
         follower: Follower,
         disk: JournalDisk,
         seed: Seed,
@@ -82,7 +82,7 @@ impl SimCore {
                 limits::PARTIAL_BYTES_PER_CORE_MAX / 2,
             )),
             bolt: BoltPort::default(),
-            gateway,
+            frontend,
             follower,
             disk,
             slow: None,
@@ -221,7 +221,7 @@ impl SimWorld {
             state.wake_by(state.disk.completes_at().unwrap_or(NEVER));
         });
         self.note_results_handled(node, core);
-        if let Err(what) = self.core(node, core).gateway.table.check_lease_invariants() {
+        if let Err(what) = self.core(node, core).frontend.table.check_lease_invariants() {
             self.report(format!("n{}: {what}", node + 1));
         }
         if let Err(what) = self.core(node, core).engine.data().check_invariants() {

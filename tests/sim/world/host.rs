@@ -26,7 +26,7 @@ use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, NodeId};
 
 use super::channels::SlowChannel;
-use super::clients::fleet::GatewaySockets;
+use super::clients::fleet::VirtualSockets;
 use super::cores::{ClientInput, SimCore};
 use super::faults::omissions::CoreObserver;
 use super::faults::slow_cores::{DECODE_WORK, INPUT_WORK};
@@ -53,7 +53,7 @@ impl SimHost<'_> {
 
 impl CoreParts for SimHost<'_> {
     type Observer = CoreObserver;
-    type Gateway = GatewaySockets;
+    type Outlets = VirtualSockets;
     type Request = ClientInput;
 
     fn engine(&self) -> &Engine<CoreObserver> {
@@ -68,25 +68,25 @@ impl CoreParts for SimHost<'_> {
         &self.state().admission
     }
 
-    fn table(&self) -> impl Deref<Target = VirtualConnections<GatewaySockets>> {
-        &self.state().gateway.table
+    fn table(&self) -> impl Deref<Target = VirtualConnections<VirtualSockets>> {
+        &self.state().frontend.table
     }
 
     fn update_table<T>(
         &mut self,
-        input: impl FnOnce(&mut VirtualConnections<GatewaySockets>, &mut Engine<CoreObserver>) -> T,
+        input: impl FnOnce(&mut VirtualConnections<VirtualSockets>, &mut Engine<CoreObserver>) -> T,
     ) -> T {
         let correction_ms = self.world.clock_correction_ms(self.node);
-        let SimCore { gateway, engine, .. } = self.state_mut();
-        gateway.table.set_clock_correction(correction_ms);
-        gateway.table.set_time(engine.now());
-        let result = input(&mut gateway.table, engine);
-        self.world.perform_gateway_effects(self.node, self.core);
+        let SimCore { frontend, engine, .. } = self.state_mut();
+        frontend.table.set_clock_correction(correction_ms);
+        frontend.table.set_time(engine.now());
+        let result = input(&mut frontend.table, engine);
+        self.world.perform_frontend_effects(self.node, self.core);
         result
     }
 
     fn update_listeners(&mut self, input: impl FnOnce(&mut ConfigListeners)) {
-        input(&mut self.state_mut().gateway.listeners);
+        input(&mut self.state_mut().frontend.listeners);
         self.world.notify_listeners(self.node, self.core);
     }
 
@@ -98,7 +98,7 @@ impl CoreParts for SimHost<'_> {
                 self.world.update_links(node, core, &topology.table);
                 self.world.omit_after_table(node, core, topology);
             }
-            WorkerEffect::Configs(store) => self.state_mut().gateway.configs = Arc::clone(store),
+            WorkerEffect::Configs(store) => self.state_mut().frontend.configs = Arc::clone(store),
             WorkerEffect::CloseBolt(id, ended_by) => self.world.hang_up(node, id, ended_by.into()),
             WorkerEffect::Redirect { id, host, .. } => self.world.redirect(node, id, host),
             WorkerEffect::Listing(ListingEffect::Probe(probe)) => {
@@ -156,22 +156,22 @@ impl ClientIo for SimHost<'_> {
         Duration::ZERO
     }
 
-    fn gateway_timeout(&self) -> Option<Instant> {
-        self.state().gateway.table.next_timeout()
+    fn table_timeout(&self) -> Option<Instant> {
+        self.state().frontend.table.next_timeout()
     }
 
-    fn has_gateway_work(&self) -> bool {
-        !self.state().gateway.table.is_idle()
+    fn has_frontend_work(&self) -> bool {
+        !self.state().frontend.table.is_idle()
     }
 
     fn send_frontend_messages(&mut self) {}
 
     fn inspect_effect(&mut self, effect: &ClientEffect) {
         if let ClientEffect::Push { connect_id, request_id } = *effect
-            && connect_id.is_gateway()
+            && connect_id.is_virtual()
         {
-            let SimCore { gateway, engine, .. } = self.state_mut();
-            gateway.pushed_version =
+            let SimCore { frontend, engine, .. } = self.state_mut();
+            frontend.pushed_version =
                 engine.session().push_content(connect_id, request_id).map(|it| it.version);
         }
     }

@@ -22,7 +22,7 @@ use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::{CoreId, Incarnation, NodeCore, NodeId};
 
 use super::channels::SlowChannel;
-use super::clients::fleet::{GatewaySockets, SimGateway};
+use super::clients::fleet::{SimFrontend, VirtualSockets};
 use super::control::SimControl;
 use super::cores::SimCore;
 use super::faults::memory::SimMemory;
@@ -251,8 +251,9 @@ impl SimWorld {
         } else {
             self.meta.state().settings().clone()
         };
-        let sockets = GatewaySockets::new(Arc::clone(&process.connections), self.omitted);
-        let gateway = SimGateway::new(self.now_at(node), me.core, seed, sockets, &settings, memory);
+        let sockets = VirtualSockets::new(Arc::clone(&process.connections), self.omitted);
+        let frontend =
+            SimFrontend::new(self.now_at(node), me.core, seed, sockets, &settings, memory);
         let options = SessionOptions {
             memory: Arc::clone(memory),
             is_cluster_node,
@@ -276,14 +277,16 @@ impl SimWorld {
             data,
             observer,
         );
-        engine.stored().load(ListingOptions { zone: "zone".into(), ..ListingOptions::default() });
+        engine
+            .persistent()
+            .load(ListingOptions { zone: "zone".into(), ..ListingOptions::default() });
 
         let stamps = process.stamps.clone();
         let stamp = Box::new(move |now: Now| stamps.next(now.wall_ms));
         let mut core = SimCore::new(
             WorkerOptions { cores, is_cluster_node, stamp },
             engine,
-            gateway,
+            frontend,
             follower,
             disk,
             seed,

@@ -8,8 +8,8 @@ use std::{fmt, io};
 
 use super::ClusterState;
 use super::encoding::{WithStore, format_of};
-use crate::FileFormat;
 use crate::config_store::{ConfigEntry, shared};
+use crate::{FileFormat, UnfilteredConfigs};
 
 /// The marker and the number of entries.
 const HEAD_BYTES: usize = 1 + 8;

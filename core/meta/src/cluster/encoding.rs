@@ -14,9 +14,9 @@ use serde::de::{self, DeserializeOwned, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{ClusterState, Uploads};
-use crate::FileFormat;
 use crate::MetaState;
 use crate::config_store::{ConfigStore, EntryLayout};
+use crate::{FileFormat, UnfilteredConfigs};
 
 const NONE: u8 = 0;
 const SOME: u8 = 1;

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::table::{Rows, Table, row_key};
-use crate::{MetaCommand, MetaState, limits};
+use crate::{MetaCommand, MetaState, UnfilteredConfigs, limits};
 use rollcall_protocol::model::names::DataInfoId;
 
 pub(super) const TABLE: Table<HistoryCut> = Table::new("namespaces.deleted.");

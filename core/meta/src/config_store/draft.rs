@@ -3,6 +3,7 @@
 //! A draft is stored like a gray version whose rule matches nobody. Each author has at most one for an
 //! entry. Drafts are not in the history; the content that an approval publishes carries an [`Approval`].
 
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -141,7 +142,5 @@ fn revision_of<'a>(parts: impl IntoIterator<Item = &'a str>) -> Name {
         // UTF-8 never contains this byte.
         hash.update([0xff]);
     }
-    let digest = hash.finalize();
-    let digits = digest.iter().take(REVISION_HEX_BYTES / 2).map(|byte| format!("{byte:02x}"));
-    digits.collect::<String>().into()
+    HEXLOWER.encode(&hash.finalize()[..REVISION_HEX_BYTES / 2]).into()
 }

@@ -11,7 +11,7 @@ use super::entry::{ConfigEntry, EntryLayout};
 use super::entry_map::{ConfigChange, Position};
 use super::entry_set::EntrySet;
 use super::key::{ConfigKey, namespace_or_default};
-use super::refusal::{ConfigRefusal, ConfigResult, UnconfirmedEntry};
+use super::refusal::{ConfigResult, UnconfirmedEntry};
 use super::version::{ConfigVersion, HistoryCursor};
 use super::write::{BatchContext, ConfigWrite};
 use crate::limits;
@@ -291,25 +291,6 @@ impl ConfigStore {
         let versions = before.ordinary.changes_to(&after.ordinary);
         let versions = versions.chain(before.gray.changes_to(&after.gray));
         versions.chain(before.drafts.changes_to(&after.drafts))
-    }
-
-    /// The command that has the effect of a write without its context: with the kept attributes.
-    pub fn without_context(
-        &self,
-        write: &ConfigWrite,
-        memory_limit: usize,
-    ) -> Result<ConfigCommand, ConfigRefusal> {
-        let (kept, mut command) = (write.context.kept, write.command.clone());
-        let tried = EditRules { kept, memory_limit }.apply(&mut self.entries.clone(), &command);
-        if let Err(refusal @ ConfigRefusal::OutOfMemory { .. }) = tried {
-            return Err(refusal);
-        }
-        for entry in command.entries_mut() {
-            if let Some(stored) = self.get(entry.key()) {
-                entry.succeed(stored, kept);
-            }
-        }
-        Ok(command)
     }
 
     /// The result that a write would have once the store has the layout that the write needs.

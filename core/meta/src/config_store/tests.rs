@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::*;
 use crate::cluster::{ClusterCommand, ClusterState};
 use crate::limits;
-use crate::{MetaCommand, MetaRefusal, MetaState};
+use crate::{MetaCommand, MetaRefusal, MetaState, UnfilteredConfigs};
 
 pub(crate) const UPGRADE: MetaCommand =
     MetaCommand::Upgrade(HistoryCursor { history: 7, last_id: 0 });

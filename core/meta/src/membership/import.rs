@@ -12,7 +12,7 @@ use super::proposals::Purpose;
 use crate::cluster::{ClusterCommand, ClusterState};
 use crate::cluster_settings::{first_user_id, importer_id, is_record};
 use crate::state::{FIRST_USER_VERSION, Quota};
-use crate::{MetaCommand, MetaState};
+use crate::{MetaCommand, MetaState, UnfilteredConfigs};
 use rollcall_protocol::model::names::DataInfoId;
 
 #[derive(Debug)]

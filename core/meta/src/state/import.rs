@@ -76,6 +76,7 @@ mod tests {
     use std::net::{IpAddr, Ipv4Addr};
 
     use super::*;
+    use crate::UnfilteredConfigs;
     use crate::config_store;
     use crate::{OffClient, RegistrationSide};
 

@@ -140,14 +140,6 @@ impl Parameters {
         self.spans.iter().map(|it| (&self.text[it.name..it.value], &self.text[it.value..it.end]))
     }
 
-    /// Like [`Self::pairs`], with owned strings.
-    pub fn into_pairs(self) -> impl Iterator<Item = (String, String)> {
-        let Self { text, spans } = self;
-        spans
-            .into_iter()
-            .map(move |it| (text[it.name..it.value].to_owned(), text[it.value..it.end].to_owned()))
-    }
-
     /// The first value of a parameter.
     #[inline]
     pub fn first(&self, name: &str) -> Option<&str> {

@@ -48,7 +48,7 @@ impl State {
 pub fn is_lease(publisher: &Publisher) -> bool {
     let (connection, texts) = (publisher.holder.connect_id, publisher.boxes.texts().flatten());
     let mut instances = texts.filter_map(|it| Instance::parse(&it.to_string_lossy()));
-    connection.is_gateway() && !connection.is_grpc() && instances.all(|it| it.ephemeral)
+    connection.is_virtual() && !connection.is_grpc() && instances.all(|it| it.ephemeral)
 }
 
 /// Whether a publisher has a disabled or unhealthy instance. For most, one byte search decides.

@@ -56,8 +56,6 @@ pub const NACOS_BATCHED_INSTANCES_MAX: usize = super::REGISTRATIONS_PER_CONNECTI
 /// Maximum number of old and new instances in a batch that is published in steps, and uses the room of the old ones.
 /// Each new one measures all others. A larger registration needs room for both.
 pub const NACOS_REPLACEMENT_INSTANCES_MAX: usize = 2_000;
-/// Maximum number of instances in one of those steps. A refusal stops the rest.
-pub const NACOS_BATCH_STEP_INSTANCES_MAX: usize = 256;
 /// Maximum number of metadata entries of an instance or a service, as for a Bolt publisher's strings.
 pub const NACOS_METADATA_ENTRIES_MAX: usize = super::BOXES_PER_PUBLISHER_MAX;
 /// Maximum size of one persistent instance, including its metadata.

@@ -32,8 +32,8 @@ pub const WATCHED_BYTES: usize = 2_000;
 
 /// The grant of a Nacos instance or subscription, with its entry in a tree whose nodes are half full.
 pub const GRANT_BYTES: usize = 460;
-/// A gateway connection, with its event queue and the first node of its grants.
-pub const GATEWAY_CONNECTION_BYTES: usize = 2_600;
+/// A virtual connection, with its event queue and the first node of its grants.
+pub const VIRTUAL_CONNECTION_BYTES: usize = 2_600;
 
 /// Running totals of the publishers in lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,14 +11,12 @@ mod address;
 pub mod brief;
 mod client_class;
 mod interner;
-mod legacy_scope;
 mod owner;
 mod uuid;
 
 pub use address::CompactAddress;
 pub use client_class::ClientClass;
 pub use interner::Interner;
-pub use legacy_scope::Owner;
 pub use owner::{OwnerTag, RegistrationOwner};
 pub use uuid::Uuid;
 
@@ -400,11 +398,11 @@ pub struct ConnectId {
 }
 
 impl ConnectId {
-    /// The first slot of gateway connections: those of other protocols, which do not use the core's
+    /// The first slot of virtual connections: those of other protocols, which do not use the core's
     /// own network ring.
-    pub const FIRST_GATEWAY_SLOT: u32 = 1 << 31;
+    pub const FIRST_VIRTUAL_SLOT: u32 = 1 << 31;
 
-    /// The bit in the generation of a gateway connection that marks a gRPC client.
+    /// The bit in the generation of a virtual connection that marks a gRPC client.
     pub const GRPC_GENERATION_BIT: u32 = 1 << 31;
 
     /// The bit in the generation of a gRPC connection that marks [`ClientClass::SlowGrpc`].
@@ -423,12 +421,12 @@ impl ConnectId {
 
     /// Returns whether this is the connection of a gRPC client.
     pub fn is_grpc(self) -> bool {
-        self.is_gateway() && self.generation & Self::GRPC_GENERATION_BIT != 0
+        self.is_virtual() && self.generation & Self::GRPC_GENERATION_BIT != 0
     }
 
-    /// Returns whether this is a gateway connection.
-    pub fn is_gateway(self) -> bool {
-        self.slot >= Self::FIRST_GATEWAY_SLOT
+    /// Returns whether this is a virtual connection.
+    pub fn is_virtual(self) -> bool {
+        self.slot >= Self::FIRST_VIRTUAL_SLOT
     }
 }
 

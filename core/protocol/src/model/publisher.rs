@@ -120,12 +120,12 @@ impl Holder {
     pub const UNKNOWN: Self = Self { incarnation: 1, ..Self::RESTORED };
 
     /// The holder of a persistent instance, which the owner of its slot lists without a session.
-    /// Earlier releases take it for a gateway connection of a session that is down.
+    /// Earlier releases take it for a virtual connection of a session that is down.
     pub const OWNER: Self = Self {
         incarnation: 2,
         connect_id: ConnectId {
             core: CoreId(0),
-            slot: ConnectId::FIRST_GATEWAY_SLOT,
+            slot: ConnectId::FIRST_VIRTUAL_SLOT,
             generation: 0,
         },
         ..Self::RESTORED

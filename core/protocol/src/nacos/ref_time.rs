@@ -2,7 +2,7 @@
 //!
 //! It is computed from the version of a list, so it is the same on every node and never goes back.
 //! The Go 2, Python and Rust SDKs drop a list with a lower value than they hold, and the first two
-//! also one with an equal value. A gateway therefore replaces the value for a new subscriber.
+//! also one with an equal value. A virtual connection therefore replaces the value for a new subscriber.
 
 use std::ops::Range;
 use std::str::FromStr;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rollcall_meta_core::config_store::{
     BETA, ConfigCommand, ConfigCondition, GrayChange, GrayRule, HistoryCursor,
 };
-use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_meta_core::{MetaCommand, MetaState, UnfilteredConfigs};
 use rollcall_protocol::nacos::config_store::{ConfigName, ListenedConfig};
 
 use super::*;

@@ -42,7 +42,7 @@ impl Deregistration {
     ) -> Option<Self> {
         // With a successor, the client has registered again, and may have moved since.
         let is_final = cause == Cause::Deregistered && removal.successor.is_none();
-        if !removal.holder.connect_id.is_gateway() || !is_final {
+        if !removal.holder.connect_id.is_virtual() || !is_final {
             return None;
         }
         Some(Self {
@@ -175,7 +175,7 @@ pub(in crate::data) fn end_outdated_claims<T: Topology>(
 ) {
     let connection = hidden.holder.connect_id;
     let has_client = connection.is_grpc()
-        || connection.is_gateway() && is_lease(hidden) && !is_overdue_lease(hidden);
+        || connection.is_virtual() && is_lease(hidden) && !is_overdue_lease(hidden);
     if !has_client {
         return;
     }

@@ -274,7 +274,7 @@ impl LostSessions {
         let group = GraceGroup::of(holder);
         let deadline = self.deadline(slot, group)?;
         Some(match self.silent.get(&(holder.node, holder.incarnation)) {
-            Some(&later) if later > deadline && !holder.connect_id.is_gateway() => {
+            Some(&later) if later > deadline && !holder.connect_id.is_virtual() => {
                 obstacles.expiry(later, ClientTimes::BOLT_AT_SILENT_NODE)
             }
             _ => obstacles.expiry(deadline, group.class.times()),

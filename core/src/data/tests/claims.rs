@@ -228,7 +228,7 @@ fn a_held_instance_does_not_return_after_its_client_has_reconnected_and_deregist
     let mut shard = TestShard::new();
     shard.data = shard.data.with_protection(LIST_PROTECTION_PERIOD);
     let [old, new] = [claim(1, 1, 10, 10, "old"), claim(2, 1, 20, 20, "new")].map(|mut it| {
-        it.holder.connect_id = connect_id(ConnectId::FIRST_GATEWAY_SLOT);
+        it.holder.connect_id = connect_id(ConnectId::FIRST_VIRTUAL_SLOT);
         it
     });
     shard.put(old.clone());
@@ -244,7 +244,7 @@ fn a_held_instance_does_not_return_after_its_client_has_reconnected_and_deregist
 #[test]
 fn a_batch_gets_no_digest_if_another_node_claims_an_instance() {
     let grpc = |mut claim: Publisher| {
-        let (slot, generation) = (ConnectId::FIRST_GATEWAY_SLOT, ConnectId::GRPC_GENERATION_BIT);
+        let (slot, generation) = (ConnectId::FIRST_VIRTUAL_SLOT, ConnectId::GRPC_GENERATION_BIT);
         claim.holder.connect_id = ConnectId { generation, ..connect_id(slot) };
         claim
     };

@@ -125,11 +125,11 @@ impl CoreSet {
 /// The connections of one core, indexed by the slot in their id.
 #[derive(Debug, Default)]
 pub(super) struct ConnectionTable {
-    /// Bolt connections, then gateway connections.
+    /// Bolt connections, then virtual connections.
     by_slot: [Vec<Option<ConnectionIndex>>; 2],
     entries: PagedSlab<ClientConnection>,
-    /// The number of gateway connections.
-    gateway_count: usize,
+    /// The number of virtual connections.
+    virtual_count: usize,
 }
 
 impl ConnectionTable {
@@ -161,7 +161,7 @@ impl ConnectionTable {
             publishers: 0,
             opened_ms: now_ms,
         });
-        self.gateway_count += usize::from(connect_id.is_gateway());
+        self.virtual_count += usize::from(connect_id.is_virtual());
         let (slots, slot) = self.slots(connect_id);
         if slot >= slots.len() {
             slots.resize(slot + 1, None);
@@ -171,13 +171,13 @@ impl ConnectionTable {
 
     /// The slot table for this kind of connection, and the connection's position in it.
     fn slots(&mut self, connect_id: ConnectId) -> (&mut Vec<Option<ConnectionIndex>>, usize) {
-        let slots = &mut self.by_slot[usize::from(connect_id.is_gateway())];
+        let slots = &mut self.by_slot[usize::from(connect_id.is_virtual())];
         (slots, slot_position(connect_id))
     }
 
     /// Finds exactly this connection, not an earlier or later one in the same slot.
     pub(super) fn find(&self, connect_id: ConnectId) -> Option<ConnectionIndex> {
-        let slots = &self.by_slot[usize::from(connect_id.is_gateway())];
+        let slots = &self.by_slot[usize::from(connect_id.is_virtual())];
         let index = slots.get(slot_position(connect_id)).copied().flatten()?;
         (self.entries[index.position()].connect_id == connect_id).then_some(index)
     }
@@ -194,7 +194,7 @@ impl ConnectionTable {
         let index = self.find(connect_id)?;
         let (slots, slot) = self.slots(connect_id);
         slots[slot] = None;
-        self.gateway_count -= usize::from(connect_id.is_gateway());
+        self.virtual_count -= usize::from(connect_id.is_virtual());
         Some(self.entries.remove(index.position()))
     }
 
@@ -202,9 +202,9 @@ impl ConnectionTable {
         self.entries.len()
     }
 
-    /// The number of gateway connections, which are those that do not use Bolt.
-    pub(super) fn gateway_count(&self) -> usize {
-        self.gateway_count
+    /// The number of virtual connections, which are those that do not use Bolt.
+    pub(super) fn virtual_count(&self) -> usize {
+        self.virtual_count
     }
 
     /// Scans the table from `start`, including vacant positions.
@@ -229,5 +229,5 @@ impl ConnectionTable {
 }
 
 fn slot_position(connect_id: ConnectId) -> usize {
-    (connect_id.slot % ConnectId::FIRST_GATEWAY_SLOT) as usize
+    (connect_id.slot % ConnectId::FIRST_VIRTUAL_SLOT) as usize
 }

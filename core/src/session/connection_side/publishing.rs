@@ -144,7 +144,7 @@ impl ConnectionSide {
         ClientResponse::refused(refused, &mut context.stats)
     }
 
-    /// Builds the response to a request that only gateway connections make.
+    /// Builds the response to a request that only virtual connections make.
     pub(super) fn on_answered(
         &mut self,
         context: &mut SessionContext,
@@ -154,7 +154,7 @@ impl ConnectionSide {
         match outcome {
             Ok(outcome) => {
                 context.stats.responses_success += 1;
-                ClientResponse::Gateway(outcome)
+                ClientResponse::Virtual(outcome)
             }
             Err(refusal) => {
                 self.raise_stamp(connect_id, &refusal.refusal);

@@ -442,8 +442,8 @@ impl PushScheduler {
             return VisitOutcome::Done;
         };
         let due = if connection.is_blocked {
-            // The gateway answers a call with the first list, which must not wait for unread pushes.
-            (connection.connect_id.is_gateway() && group.has_new_subscriber()).then_some(false)
+            // A virtual connection answers a call with the first list, which must not wait for unread pushes.
+            (connection.connect_id.is_virtual() && group.has_new_subscriber()).then_some(false)
         } else {
             group.due_push(topic)
         };
@@ -463,7 +463,7 @@ impl PushScheduler {
             return VisitOutcome::Done;
         }
         // A Bolt client has no barrier that would bring its first list up to date.
-        let is_lookup = !is_change && !connection.connect_id.is_gateway();
+        let is_lookup = !is_change && !connection.connect_id.is_virtual();
         // It waits only once: every list after that is newer than its subscription.
         if is_lookup && now < topic.outdated_until && group.retry_at == Instant::default() {
             group.retry_at = topic.outdated_until;

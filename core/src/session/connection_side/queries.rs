@@ -20,7 +20,7 @@ use crate::query::{
 /// What only the transport knows about a connection.
 #[derive(Clone, Debug, Default)]
 pub struct TransportInfo {
-    /// The protocol of a gateway connection.
+    /// The protocol of a virtual connection.
     pub protocol: Option<access::Protocol>,
     /// The bytes in both directions.
     pub traffic: ClientTraffic,
@@ -214,7 +214,7 @@ impl ConnectionQueries<'_> {
             transport_info(connection.connect_id);
         let protocol = match (protocol, connection.framing.map(|it| it.protocol)) {
             (Some(it @ (access::Protocol::V1 | access::Protocol::Dns)), _) => it.as_str(),
-            _ if connection.connect_id.is_gateway() => "nacos",
+            _ if connection.connect_id.is_virtual() => "nacos",
             (_, None) => "unknown",
             (_, Some(Protocol::V1)) => "bolt1",
             (_, Some(Protocol::V2Plain | Protocol::V2 { .. })) => "bolt2",

@@ -62,7 +62,7 @@ impl RevokedRegistrations {
         out: &mut Vec<Effect>,
     ) {
         let connect_id = connection.connect_id;
-        if lost.is_empty() || connect_id.is_gateway() {
+        if lost.is_empty() || connect_id.is_virtual() {
             return;
         }
         // The keys may have changed again while the home core removed the publishers.

@@ -169,7 +169,7 @@ impl SubscriptionHandler<'_> {
         &mut self,
         revocation: &Revocation,
     ) -> Vec<(ConnectionIndex, Vec<LostRegistration>)> {
-        let bolt = self.connections.iter().filter(|it| !it.connect_id.is_gateway());
+        let bolt = self.connections.iter().filter(|it| !it.connect_id.is_virtual());
         let mut revoked = Vec::new();
         for index in self.indexes(bolt) {
             let (connect_id, mut lost) = (self.connections.get(index).connect_id, Vec::new());

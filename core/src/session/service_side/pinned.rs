@@ -1,6 +1,6 @@
 //! The lists that consumers get if they ask while pushes are stopped.
 //!
-//! A consumer that polls would take the current list in place of its own, and a gateway drops its list after a
+//! A consumer that polls would take the current list in place of its own, and an API gateway drops its list after a
 //! failure. So each service is *pinned* to the list that it had at the stop. That list comes from the first of:
 //!
 //! 1. this node's view at the stop, which its subscribers have;

@@ -441,7 +441,7 @@ impl SessionRegistrations {
             let (connection, backdated) = (claim.holder.connect_id, claim.precedence.backdated());
             if connection.is_grpc() && self.graces.contains(connection) {
                 Arc::make_mut(claim).precedence = backdated;
-            } else if connection.is_gateway() && is_lease(claim) {
+            } else if connection.is_virtual() && is_lease(claim) {
                 // Its client may still be here. With its stamp, no earlier deregistration hides it.
                 Arc::make_mut(claim).precedence.timestamp = backdated.timestamp;
             }

@@ -124,7 +124,7 @@ impl ClusterFixture {
             };
             match response {
                 ClientResponse::Registered { version, .. } => self.answered = Some(*version),
-                ClientResponse::Gateway(outcome) => self.outcomes.push(Ok(*outcome)),
+                ClientResponse::Virtual(outcome) => self.outcomes.push(Ok(*outcome)),
                 ClientResponse::Refused(refused) => {
                     self.outcomes.push(Err(refused.refusal.clone()))
                 }

@@ -13,13 +13,14 @@ use rollcall_base::admin_api::backup::{
     RetainedCredential, SkippedCredential, StoredValue, StoredValueList,
 };
 use rollcall_base::admin_api::envelope::Envelope;
+use rollcall_base::admin_api::import_report::ImportAction;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult};
 use rollcall_core::access::Protocol;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::{AccessKey, AccessRole, AdminRole, closed, public_value};
 use rollcall_meta_core::cluster_settings::is_record;
-use rollcall_meta_core::config_store::{ConfigCommand, ConfigStore, ConfigWrite};
+use rollcall_meta_core::config_store::ConfigStore;
 use rollcall_meta_core::overrides::is_override_id;
 use rollcall_meta_core::{MetaCommand, MetaState, OffApp, OffClient, Switch, replicas_id};
 use rollcall_protocol::model::names::DataInfoId;
@@ -27,11 +28,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApiCall, chunked, meta, openness};
 use crate::auth::audit::with_detail;
-use crate::config_store::import::audit_detail;
+use crate::config_store::import::{CheckedImport, Consent, audit_detail};
 use crate::config_store::record::{self, ConfigRecord};
-use crate::node::{AdminNode, split_refusal};
+use crate::node::AdminNode;
 use crate::operations::access::{AccessError, AccessWriter, ChangeOptions, temporary_key};
-use crate::operations::config_checks::warnings;
 use crate::operations::settings;
 
 /// All operator settings. Switches, the blacklist and the replica count are stored as values.
@@ -112,13 +112,13 @@ struct DisabledClient {
 }
 
 /// `GET /api/operators?configs=&stale=`: the settings as they are now, encoded while they are sent.
-pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     if call.params.boolean("stale")? != Some(true) {
         check_current(node).await.map_err(|why| ApiError::Unavailable {
             why: format!("this node may lack recent changes ({why}); use another node, or pass --allow-stale (stale=true over HTTP)"),
         })?;
     }
-    let configs = included_configs(node, call)?;
+    let configs = included_configs(call)?;
     let (values, clients, roles) = {
         let meta = node.meta();
         (stored_values(&meta), disabled_clients(&meta), Arc::clone(meta.roles()))
@@ -149,7 +149,8 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
             Some(configs) if configs.is_empty() => {}
             Some(configs) => {
                 out.raw("],\"configs\":[").await;
-                chunked::write_records(out, configs, |it| Some(ConfigRecord::of(it))).await;
+                chunked::write_records(out, configs.iter_all().map(|it| ConfigRecord::of(it)))
+                    .await;
             }
             None => out.values("],\"omitted\":[", ["configs"].iter()).await,
         }
@@ -170,13 +171,11 @@ async fn check_current(node: &dyn AdminNode) -> Result<(), String> {
 /// All config entries, or an empty store if the caller asks for none. A backup never has only
 /// some. `None` if the caller may not read them all: a backup job with the role `read` must keep
 /// working when a client writes the first entry.
-fn included_configs(node: &dyn AdminNode, call: &ApiCall) -> Result<Option<ConfigStore>, ApiError> {
-    let configs = node.meta().configs().clone();
+fn included_configs(call: &ApiCall) -> Result<Option<ConfigStore>, ApiError> {
     match call.params.boolean("configs")? {
         Some(false) => Ok(Some(ConfigStore::default())),
-        _ if configs.is_empty() || call.configs.may_read_all() => Ok(Some(configs)),
-        None => Ok(None),
-        Some(true) => Err(ApiError::Forbidden {
+        None => Ok(call.configs.whole_store()),
+        Some(true) => call.configs.whole_store().map(Some).ok_or(ApiError::Forbidden {
             why: "a backup of the config entries needs the admin token, the role administer, or a key with --read-config '*'",
         }),
     }
@@ -206,10 +205,7 @@ fn disabled_clients(meta: &MetaState) -> Vec<OffApp> {
 }
 
 /// `POST /api/operators?revive=&anyway=`: restores a full or partial backup. Settings that it omits are unchanged.
-pub(crate) async fn restore(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn restore(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let result = try_restore(node, call).await;
     let outcome = result.as_ref().map(|it| it.extensions().get::<ChangeResult>());
     if !matches!(outcome, Ok(Some(ChangeResult::Applied(_)))) {
@@ -238,17 +234,18 @@ async fn try_restore(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespons
     }
     notes.extend(SkippedCredential::warning(&skipped));
     notes.extend(side_effects(&node.meta(), &commands, call.access.requires_keys));
-    notes.extend(warnings::without_syntax(node, &entries, &|_| true));
+    notes.extend(call.configs.warnings_without_syntax(&entries));
+    let mut import =
+        CheckedImport::new(&call.configs, entries, ImportAction::Overwrite, Consent::Policy)?;
     let stored = async {
         let commands = logins::link(node, &call.access, commands, has_more_keys, false).await?;
         writer.commit_once(commands).await?;
-        for put in ConfigCommand::put_all(entries, true) {
-            let write =
-                ConfigWrite::new(put, call.author(Protocol::Admin.as_str()), node.wall_ms());
-            let written = split_refusal(node.write_config(write).await)?;
-            written.map_err(|refusal| AccessError::Refused(refusal.to_string()))?;
-        }
-        Ok(())
+        import.store(&call.configs.editor(Protocol::Admin.as_str())).await.map_err(|error| {
+            match error {
+                ApiError::Conflict { why } => AccessError::Refused(why),
+                error => error.into(),
+            }
+        })
     };
     let response = match stored.await {
         Ok(()) => openness::report(writer.finish(notes), options, None),

@@ -22,7 +22,7 @@ peer_queries! {
 }
 
 /// `/api/services/busiest?named=`: the busiest services whose names contain `named`.
-pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
+pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let named = call.params.value("named").unwrap_or_default();
     let results = survey_cluster(node, Busiest(named.to_owned()), local_busiest(node, named)).await;
     let rows = merge_busiest(results.by_node.into_iter().flat_map(|(_, rows)| rows));

@@ -29,7 +29,7 @@ use crate::queries::survey;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// `/api/centers?health=`. With `health=false`, no node is queried.
-pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let list = match call.params.boolean("health")? {
         Some(false) => configured(node),
         _ => with_health(node).await,
@@ -38,7 +38,7 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
 }
 
 /// All remote data centers, with their state on all session nodes.
-pub(crate) async fn with_health(node: &dyn AdminNode) -> CenterList {
+pub async fn with_health(node: &dyn AdminNode) -> CenterList {
     let mut list = configured(node);
     let mut health = survey::centers::gather(node).await;
     list.others.iter_mut().for_each(|it| it.health = health.remove(&*it.name));
@@ -68,7 +68,7 @@ fn describe(center: &Center, all: &[Center]) -> RemoteCenter {
 
 /// `/api/centers/add?name=&servers=&failover=&noFailover=`: adds a data center, or replaces the
 /// servers of an existing one. Options that the request omits are kept.
-pub(crate) async fn add(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn add(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let name = name(call)?;
     if name == node.facts().data_center {
         return Ok(reply::refused(&format!(
@@ -106,7 +106,7 @@ pub(crate) async fn add(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
 }
 
 /// `/api/centers/pause?name=` and `/api/centers/resume?name=`.
-pub(crate) async fn pause(
+pub async fn pause(
     node: &dyn AdminNode,
     call: &ApiCall,
     is_paused: bool,
@@ -168,7 +168,7 @@ pub async fn configure(node: Rc<dyn AdminNode>, center: Center) {
 }
 
 /// `/api/centers/remove?name=`: removes a data center and hides its services.
-pub(crate) async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let name = name(call)?;
     let changed = settings::change(node, |state| {
         Ok(find(&Center::all(state), name).map(|_| {
@@ -187,7 +187,7 @@ fn find<'a>(all: &'a [Center], name: &str) -> Result<&'a Center, String> {
     })
 }
 
-pub(crate) fn name(call: &ApiCall) -> Result<&str, ApiError> {
+pub fn name(call: &ApiCall) -> Result<&str, ApiError> {
     let name = call.params.required("name")?;
     let is_plain = !name.contains(|c: char| c.is_whitespace() || c.is_control());
     if is_plain && name.len() <= limits::NAME_BYTES_MAX {

@@ -10,7 +10,6 @@ use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpResponse, Sink};
-use rollcall_meta_core::config_store::{ConfigEntry, ConfigStore};
 use rollcall_protocol::machine::Instant;
 
 use crate::config_store::record::ConfigRecord;
@@ -53,24 +52,18 @@ pub(super) async fn respond(
     Ok(response)
 }
 
-/// Writes the records that `select` makes of entries, gray versions and drafts, with commas between them.
+/// Writes records with commas between them.
 pub(super) async fn write_records(
     out: &mut JsonStream<TimerPacing>,
-    store: &ConfigStore,
-    mut select: impl FnMut(&ConfigEntry) -> Option<ConfigRecord>,
+    records: impl Iterator<Item = ConfigRecord>,
 ) {
     let mut separator = "";
-    for (entry, number) in store.iter_all().zip(1_usize..) {
+    for mut record in records {
         if out.error().is_some() {
             return;
         }
-        if number.is_multiple_of(limits::QUERY_SCAN_ENTRIES_MAX) {
-            rt::sleep(PAUSE).await;
-        }
-        if let Some(mut record) = select(entry) {
-            out.raw(std::mem::replace(&mut separator, ",")).await;
-            let content = std::mem::take(&mut record.content);
-            out.object(&record, &[("content", &content)]).await;
-        }
+        out.raw(std::mem::replace(&mut separator, ",")).await;
+        let content = std::mem::take(&mut record.content);
+        out.object(&record, &[("content", &content)]).await;
     }
 }

@@ -25,14 +25,14 @@ use crate::node::{AdminNode, ProposalOutcome, split_refusal};
 
 /// Whether to disable or enable clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ClientAction {
+pub enum ClientAction {
     Disable,
     Enable,
 }
 
 /// A change of the stored list of disabled clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PersistentChange {
+pub enum PersistentChange {
     Disable,
     /// Disables the publishers of each client, its subscribers, or both.
     DisableBySide,
@@ -46,7 +46,7 @@ pub(crate) enum PersistentChange {
 ///
 /// An unknown connection is not an error: operators send the request to all nodes, and only one has
 /// the connection.
-pub(crate) async fn connections(
+pub async fn connections(
     node: &dyn AdminNode,
     call: &ApiCall,
     action: ClientAction,
@@ -164,7 +164,7 @@ fn disable_command(clients: Vec<OffApp>) -> MetaCommand {
 
 /// `/api/clientManager/clientOff` and `clientOpen` on the session port: a one-time change of the
 /// clients' connections to this node.
-pub(crate) async fn on_this_node(
+pub async fn on_this_node(
     node: &dyn AdminNode,
     call: &ApiCall,
     action: ClientAction,
@@ -177,7 +177,7 @@ pub(crate) async fn on_this_node(
 }
 
 /// `/api/clientManager/zone/clientOff` and `clientOpen`: the same on all session nodes of this zone.
-pub(crate) async fn in_this_zone(
+pub async fn in_this_zone(
     node: &dyn AdminNode,
     call: &ApiCall,
     action: ClientAction,
@@ -190,7 +190,7 @@ pub(crate) async fn in_this_zone(
 }
 
 /// `/api/clientManager/…` on the meta port: a persistent change on all session nodes.
-pub(crate) async fn persistent(
+pub async fn persistent(
     node: &dyn AdminNode,
     call: &ApiCall,
     kind: PersistentChange,
@@ -203,7 +203,7 @@ pub(crate) async fn persistent(
 
 /// `/api/clientManager/persistence/…` on the session port: a persistent change that returns the
 /// version of the list of disabled clients.
-pub(crate) async fn versioned(
+pub async fn versioned(
     node: &dyn AdminNode,
     call: &ApiCall,
     kind: PersistentChange,
@@ -311,7 +311,7 @@ async fn mark_reduced(
 
 /// `/api/clientManager/query`: the disabled addresses in the 6.x format, plus the disabled
 /// applications if there are any.
-pub(crate) async fn query(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn query(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
     struct DisabledClientList {

@@ -29,7 +29,7 @@ use crate::queries::survey::pressure::ClusterPressure;
 use crate::readiness::unready_reason;
 
 /// `/api/cluster`: the nodes, the leader, and the counts of each node that responds.
-pub(crate) async fn show(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn show(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     match node.cluster() {
         Some(cluster) => reply::json(&cluster_view(node, &cluster).await),
         None => reply::json(&standalone_view(node).await),
@@ -141,7 +141,7 @@ async fn stopped_voters(
 
 /// `/api/servers/slot?dataInfoId=`: a service's slot, its owner and its replicas. A standalone node
 /// has no slots.
-pub(crate) async fn slot(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn slot(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
     let found = node.slot_of(&id);
     let nodes = node.cluster().map(|cluster| cluster.nodes);
@@ -164,7 +164,7 @@ pub(crate) async fn slot(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
 
 /// `/api/cluster/drain?node=` and `/api/cluster/undrain?node=`: moves all slots off a node, or lets
 /// it hold slots again. `node` is a name, id or address.
-pub(crate) async fn set_state(
+pub async fn set_state(
     node: &dyn AdminNode,
     call: &ApiCall,
     state: NodeState,
@@ -192,7 +192,7 @@ pub(crate) async fn set_state(
 }
 
 /// `/api/cluster/forget?node=`: declares that a node that is down or stopped will not return.
-pub(crate) async fn forget(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn forget(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let changed = settings::change(node, |state| {
         let (cluster, name) = (require_cluster(node)?, call.params.required("node")?);
         let Some(absent) = find_absent(&cluster, name)? else {
@@ -233,7 +233,7 @@ pub(crate) fn require_cluster(node: &dyn AdminNode) -> Result<ClusterFacts, ApiE
 }
 
 /// Finds the member with this name, id or address.
-pub(crate) fn find<'a>(cluster: &'a ClusterFacts, name: &str) -> Result<&'a Listed, ApiError> {
+pub fn find<'a>(cluster: &'a ClusterFacts, name: &str) -> Result<&'a Listed, ApiError> {
     if let Some(member) = find_among(cluster.nodes.iter(), name)? {
         return Ok(member);
     }
@@ -274,7 +274,7 @@ fn find_among<'a>(
 }
 
 /// `/api/cluster/copies?count=`: sets how many nodes store each service.
-pub(crate) async fn set_replica_count(
+pub async fn set_replica_count(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {

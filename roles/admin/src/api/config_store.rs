@@ -1,8 +1,8 @@
 //! The admin API for config entries.
 
-pub(crate) mod drafts;
-pub(crate) mod gray;
-pub(crate) mod history;
+pub mod drafts;
+pub mod gray;
+pub mod history;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,10 +19,9 @@ use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::access::Protocol;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
-use rollcall_meta_core::config_store::{
-    ConfigEntry, ConfigKey, DEFAULT_NAMESPACE, Percent, address_list,
-};
-use rollcall_meta_core::namespaces::{is_alias, resolve};
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::{ConfigEntry, DEFAULT_NAMESPACE, Percent, address_list};
+use rollcall_meta_core::namespaces::is_alias;
 use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -30,15 +29,12 @@ use serde::{Deserialize, Serialize};
 use super::ApiCall;
 use super::chunked::{self, TimerPacing};
 use crate::auth::audit::with_detail;
-use crate::config_store::export::ExportSelection;
+use crate::config_store::export::{self, ExportOmissions, ExportSelection};
 use crate::config_store::import::{self, CheckedImport, Consent, reviews};
 use crate::config_store::record::{self, ConfigRecord};
 use crate::config_store::search::ConfigSearch;
-use crate::config_store::{self, ConfigEdit, ConfigEditor, content};
-use crate::node::AdminNode;
-use crate::operations::config_checks::warnings;
+use crate::config_store::{self, ConfigEdit, ConfigEditor, ListedEntry, ScopedConfigs, content};
 use crate::operations::settings;
-use crate::queries::survey::listeners::cluster_listeners;
 
 const KEY_PARAMETERS: [&str; 3] = ["namespace", "group", "dataId"];
 /// The command that marks its writes in the history, with the parameter `via`.
@@ -78,12 +74,11 @@ struct ImportRequest {
 }
 
 /// `GET /api/config?namespace=&group=&dataId=&gray=`.
-pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn show(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["gray"])?;
-    let key = config_store::key_in(node, &call.params)?;
-    call.configs.check_read(&key)?;
+    let key = configs.key_in(&call.params)?;
     let gray_name = config_store::gray::name_in(&call.params)?.unwrap_or_default();
-    let entry = config_store::find_version(node, &key, &gray_name)?;
+    let entry = configs.read(&key, &gray_name)?;
     chunked::respond(async move |out| write_entry(out, &entry).await).await
 }
 
@@ -96,17 +91,13 @@ async fn write_entry(out: &mut JsonStream<TimerPacing>, entry: &ConfigEntry) {
 }
 
 /// `GET /api/configs?namespace=&group=&named=&after=&limit=`.
-pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn list(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let most = limits::CONFIG_REQUEST_ENTRIES_MAX;
     let limit = limit_in(&call.params, most, most)?;
-    let search = ConfigSearch::from_params(node, &call.params)?;
-    let found = search.run(node, &call.configs, limit).await;
-    let rights = call.configs.clone();
+    let search = ConfigSearch::from_params(configs, &call.params)?;
+    let found = search.run(configs, limit).await;
     chunked::respond(async move |out| {
-        let entries = found
-            .entries
-            .iter()
-            .map(|it| EntryDescription::without_content(it, rights.may_read(it.key())));
+        let entries = found.entries.iter().map(ListedEntry::describe);
         let envelope = Envelope::of(&EntryPage::<()> { configs: Vec::new(), next: found.next });
         out.values(&envelope.head, entries).await;
         out.raw(&envelope.tail).await;
@@ -115,16 +106,14 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
 }
 
 /// `GET /api/configs/export?namespace=&group=`: the readable entries of one namespace at one moment.
-pub(crate) async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn export(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &["namespace", "group"])?;
-    let mut selection = ExportSelection::from_params(node, &call.params, &call.configs)?;
-    let is_stale = settings::may_be_stale(node).await;
-    let store = node.meta().configs().clone();
+    let ExportSelection { entries, omitted, is_stale, .. } =
+        export::select(configs, &call.params).await?;
     chunked::respond(async move |out| {
         out.raw(&Envelope::of(&EntryExport::<()>::default()).head).await;
-        let select = |it: &ConfigEntry| selection.takes(it).then(|| ConfigRecord::copy_of(it));
-        chunked::write_records(out, &store, select).await;
-        let ExportSelection { unreadable, elsewhere, gray, .. } = selection;
+        chunked::write_records(out, entries.iter().map(|it| ConfigRecord::copy_of(it))).await;
+        let ExportOmissions { unreadable, elsewhere, gray } = omitted;
         let export =
             EntryExport::<()> { configs: Vec::new(), unreadable, elsewhere, gray, stale: is_stale };
         out.raw(&Envelope::of(&export).tail).await;
@@ -133,22 +122,16 @@ pub(crate) async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
 }
 
 /// `GET /api/config/listeners?namespace=&group=&dataId=`.
-pub(crate) async fn listeners(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn listeners(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &KEY_PARAMETERS)?;
-    let key = config_store::key_in(node, &call.params)?;
-    if !call.configs.may_list(&key) {
-        call.configs.check_read(&key)?;
-    }
-    Ok(reply::json(&cluster_listeners(node, &key).await))
+    let key = configs.key_in(&call.params)?;
+    Ok(reply::json(&configs.listeners(&key).await?))
 }
 
 /// `POST /api/config/set?namespace=&group=&dataId=`.
-pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn set(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["via"])?;
-    let key = config_store::key_in(node, &call.params)?;
+    let key = configs.key_in(&call.params)?;
     let request: SetRequest = body(call)?;
     let rule = beta_addresses(call, request.beta_ips.as_deref()).and_then(|it| {
         record::gray_rule(it.as_deref(), request.gray_tag.as_deref(), request.gray_percent)
@@ -165,11 +148,10 @@ pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
         data_key: request.encrypted_data_key,
         expected: config_store::condition(request.if_md5.as_deref(), request.if_absent)?,
     };
-    let stored = editor(node, call)?.put(&key, edit).await?;
-    let warnings = warnings_of(node, call, std::slice::from_ref(&stored.entry)).await;
-    let data =
-        EntryWrite { md5: stored.entry.md5().to_owned(), changed: stored.is_changed, warnings };
-    let detail = format!("bytes={}", stored.entry.content().len());
+    let (entry, changed) = editor(call)?.put(&key, edit).await?;
+    let warnings = warnings_of(call, std::slice::from_ref(&entry)).await;
+    let data = EntryWrite { md5: entry.md5().to_owned(), changed, warnings };
+    let detail = format!("bytes={}", entry.content().len());
     Ok(with_detail(success(data), detail))
 }
 
@@ -200,35 +182,30 @@ fn is_from_nacos(call: &ApiCall) -> bool {
 }
 
 /// An import from Nacos does not wait for a check of content that is in use already.
-async fn warnings_of(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-    entries: &[Arc<ConfigEntry>],
-) -> Vec<String> {
-    let may_read = |key: &ConfigKey| call.configs.may_read(key);
+async fn warnings_of(call: &ApiCall, entries: &[Arc<ConfigEntry>]) -> Vec<String> {
     match is_from_nacos(call) {
-        true => warnings::without_syntax(node, entries, &may_read),
-        false => warnings::of(node, entries, &may_read).await,
+        true => call.configs.warnings_without_syntax(entries),
+        false => call.configs.warnings(entries).await,
     }
 }
 
 /// `POST /api/config/delete?namespace=&group=&dataId=&ifMd5=`. As for `set`, the body may have the condition.
-pub(crate) async fn delete(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn delete(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["ifMd5", "via"])?;
     // A repeated request for the last entry of an alias must not reach the default namespace.
-    let key = config_store::versions::key_in(node, &call.params).await?;
+    let key = config_store::versions::key_in(configs, &call.params).await?;
     // Any other body is ignored.
     let in_body = match str::from_utf8(&call.request.body) {
         Ok(text) if text.contains("ifMd5") => body::<DeleteRequest>(call)?.if_md5,
         _ => None,
     };
     let md5 = call.params.raw("ifMd5").or(in_body.as_deref());
-    editor(node, call)?.remove(&key, md5).await?;
+    editor(call)?.remove(&key, md5).await?;
     Ok(reply::success())
 }
 
 /// `POST /api/configs/import?onConflict=&dryRun=&restore=`.
-pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn import(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &["onConflict", "dryRun", "restore", "via"])?;
     let on_conflict = match call.params.value("onConflict") {
         None | Some("abort") => ImportAction::Abort,
@@ -248,27 +225,27 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
         return Err(ApiError::Body { why });
     }
     // The report compares the entries with those of this node.
-    settings::require_current(node).await?;
+    settings::require_current(&*call.node).await?;
     match call.params.boolean("restore")? {
         Some(true) => reviews::check_restore(call.admin_role)?,
         _ => reviews::exclude(&mut records)?,
     }
-    let default_aliases = resolve_namespaces(node, call, &mut records);
-    let entries = record::to_entries(&records, node.wall_ms());
+    let default_aliases = resolve_namespaces(call, &mut records);
+    let entries = record::to_entries(&records, call.node.wall_ms());
     let entries = entries.map_err(|why| ApiError::Invalid { why })?;
     let mut detail = import::audit_detail(&entries);
     for (id, _) in &namespaces {
         detail.extend([" namespace=", id]);
     }
-    let mut created_namespaces = import::check_namespaces(node, &call.configs, &namespaces)?;
-    let mut checked = CheckedImport::new(node, &call.configs, entries, on_conflict)?;
+    let mut created_namespaces = import::check_namespaces(configs, &namespaces)?;
+    let mut checked = CheckedImport::new(configs, entries, on_conflict, Consent::Policy)?;
     if !is_dry_run {
-        checked.store(&editor(node, call)?, Consent::Policy).await?;
-        created_namespaces = import::create_namespaces(node, &call.configs, &namespaces).await?;
+        checked.store(&editor(call)?).await?;
+        created_namespaces = import::create_namespaces(configs, &namespaces).await?;
     }
-    let mut warnings = warnings_of(node, call, &checked.taken()).await;
+    let mut warnings = warnings_of(call, &checked.taken()).await;
     if is_dry_run {
-        warnings.extend(reviews::limit_warning(node, &checked));
+        warnings.extend(reviews::limit_warning(configs, &checked));
     }
     let report = ImportReport { created_namespaces, default_aliases, warnings, ..checked.report };
     Ok(with_detail(success(report), detail))
@@ -277,28 +254,24 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
 /// Replaces the aliases of the default namespace, and returns them. An entry from a backup, which
 /// has its times, or from Nacos keeps its namespace, because its source may have both entries. That hides the
 /// default namespace from all clients that use the alias, so it needs the permission to write every entry.
-fn resolve_namespaces(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-    records: &mut [ConfigRecord],
-) -> Vec<String> {
-    let (settings, mut aliases) = (node.meta(), BTreeSet::new());
-    let may_keep = call.configs.may_write_all();
+fn resolve_namespaces(call: &ApiCall, records: &mut [ConfigRecord]) -> Vec<String> {
+    let (configs, mut aliases) = (&call.configs, BTreeSet::new());
+    let may_keep = configs.covers_all(Permission::WriteConfig, None);
     let is_kept =
         |record: &ConfigRecord| may_keep && (record.created_ms.is_some() || is_from_nacos(call));
     for record in records.iter_mut().filter(|it| !is_kept(it)) {
         let id = &record.namespace;
-        if is_alias(id) && resolve(settings.configs(), id) == DEFAULT_NAMESPACE {
+        if is_alias(id) && configs.resolve(id) == DEFAULT_NAMESPACE {
             aliases.insert(std::mem::replace(&mut record.namespace, DEFAULT_NAMESPACE.to_owned()));
         }
     }
     aliases.into_iter().collect()
 }
 
-fn editor<'a>(node: &'a dyn AdminNode, call: &'a ApiCall) -> Result<ConfigEditor<'a>, ApiError> {
+fn editor(call: &ApiCall) -> Result<ConfigEditor<'_>, ApiError> {
     match call.params.value("via") {
-        None => Ok(call.config_editor(node, Protocol::Admin.as_str())),
-        Some(IMPORT_COMMAND) => Ok(call.config_editor(node, IMPORT_COMMAND)),
+        None => Ok(call.configs.editor(Protocol::Admin.as_str())),
+        Some(IMPORT_COMMAND) => Ok(call.configs.editor(IMPORT_COMMAND)),
         Some(_) => {
             Err(ApiError::Parameter { name: "via", why: format!("must be {IMPORT_COMMAND}") })
         }

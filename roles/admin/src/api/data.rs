@@ -29,10 +29,7 @@ peer_queries! {
 }
 
 /// `/digest/datum/query?dataId=&group=&instanceId=&dataCenter=`: the datum with all its publishers.
-pub(crate) async fn datum(
-    node: &Rc<dyn AdminNode>,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn datum(node: &Rc<dyn AdminNode>, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let facts = node.facts();
     let (own, format) = (facts.data_center, facts.sofa_format);
     let name = |name| call.params.required(name);
@@ -154,7 +151,7 @@ async fn write_entry(out: &mut RowResponse, mut row: PublisherRow) {
 
 /// `/digest/connect/query` with `{"ip":"port"}` or, as in 6.x, `{"ip:port":"sessionIp:port"}`: the
 /// publishers of these connections, grouped by connection.
-pub(crate) async fn by_connection(
+pub async fn by_connection(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -229,7 +226,7 @@ async fn write_first<'a>(
 
 /// The memory limit for grouped publishers. It is lower in tests, which exceed it and serialize the
 /// result.
-pub(crate) const GROUPED_BYTES_MAX: usize =
+pub const GROUPED_BYTES_MAX: usize =
     if cfg!(test) { 1 << 20 } else { limits::HTTP_GROUPED_BYTES_MAX };
 
 /// Publishers grouped by their connection.
@@ -298,7 +295,7 @@ fn with_port(ip: &str, port: &str) -> String {
 
 /// `/digest/datum/count`. After a restart it also counts recovered publishers whose clients have
 /// not reconnected.
-pub(crate) async fn count(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn count(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let counts = gather::counts(node).await?;
     let facts = node.facts();
     let data_center = facts.data_center;
@@ -318,16 +315,13 @@ pub(crate) async fn count(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRe
 }
 
 /// `/datum/api/getDatumSizes`: the number of datums in each data center.
-pub(crate) async fn sizes(node: &dyn AdminNode, _: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn sizes(node: &dyn AdminNode, _: &ApiCall) -> Result<HttpResponse, ApiError> {
     let counts = gather::counts(node).await?;
     Ok(reply::json(&json!({ node.facts().data_center: counts.datums })))
 }
 
 /// `/datum/api/summary/query`: the number of publishers of each datum.
-pub(crate) async fn summary(
-    node: &Rc<dyn AdminNode>,
-    _: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn summary(node: &Rc<dyn AdminNode>, _: &ApiCall) -> Result<HttpResponse, ApiError> {
     RowResponse::respond(node, async |out| {
         out.raw("{").await;
         let query = |after| Query::Services { after };
@@ -344,7 +338,7 @@ pub(crate) async fn summary(
 
 /// `/digest/datum/getDataInfoIdList`: each datum's data center, id and publisher count, separated
 /// by commas.
-pub(crate) async fn data_info_ids(
+pub async fn data_info_ids(
     node: &Rc<dyn AdminNode>,
     _: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {

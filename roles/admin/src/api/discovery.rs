@@ -10,7 +10,7 @@
 
 mod local_address;
 
-pub(crate) use local_address::DiscoveryWarnings;
+pub use local_address::DiscoveryWarnings;
 
 use rollcall_base::http::reply::{ApiError, JSON, Produces, check_accept, json, text, typed};
 use rollcall_io::host;
@@ -33,18 +33,12 @@ struct SessionServer {
 }
 
 /// `/api/servers/query`: `host:port;host:port`.
-pub(crate) async fn servers(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn servers(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     Ok(text(joined(&servers_in_zone(node, call))))
 }
 
 /// `/api/servers/query.json`: the servers as a JSON list.
-pub(crate) async fn servers_json(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn servers_json(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let servers = servers_in_zone(node, call);
     Ok(json(&addresses(&servers)))
 }
@@ -53,7 +47,7 @@ pub(crate) async fn servers_json(
 ///
 /// They compare servers in pairs, and never try one that outweighs all others, even if those are
 /// unreachable. The two busiest ready servers therefore get the same weight.
-pub(crate) async fn servers_with_weight(
+pub async fn servers_with_weight(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -73,7 +67,7 @@ pub(crate) async fn servers_with_weight(
 }
 
 /// `/api/servers/dataCenter`: the servers of all zones.
-pub(crate) async fn servers_of_data_center(
+pub async fn servers_of_data_center(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -82,13 +76,13 @@ pub(crate) async fn servers_of_data_center(
 }
 
 /// `/api/servers/alive`: `OK` as text, or labelled as JSON if the client accepts only that.
-pub(crate) async fn alive(_: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
+pub async fn alive(_: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let wants = |content| check_accept(call.headers(), content).is_ok();
     if !wants(Produces::Text) && wants(Produces::Json) { typed(JSON, "OK") } else { text("OK") }
 }
 
 /// `/api/servers/connectionNum`: the number of client connections to this node.
-pub(crate) async fn connection_number(
+pub async fn connection_number(
     node: &dyn AdminNode,
     _: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {

@@ -21,7 +21,7 @@ use crate::readiness::unready_reason;
 
 /// `/health/check`: 200 or 500 with the component states that SOFARegistry monitoring parses, and
 /// the reasons if the node is unready or degraded. 404 if the node does not have the role.
-pub(crate) async fn check(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
+pub async fn check(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let role = call.port;
     let facts = &node.facts();
     if !role.is_in(facts.roles) {
@@ -70,12 +70,12 @@ fn raft_status(facts: &NodeFacts) -> &'static str {
 }
 
 /// `/livez`: succeeds whenever the node can respond.
-pub(crate) fn alive() -> HttpResponse {
+pub fn alive() -> HttpResponse {
     text("ok")
 }
 
 /// `/readyz`: whether the node should receive traffic.
-pub(crate) async fn ready(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
+pub async fn ready(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let facts = &node.facts();
     if is_ready(call.port, facts) {
         return degraded(facts).map_or_else(|| text("ok"), text);
@@ -85,7 +85,7 @@ pub(crate) async fn ready(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse 
 
 /// `/readyz/replicated`: like `/readyz`, but only from the moment at which a rolling update may stop
 /// the next node. `has_passed` remembers that moment, so that a later failover fails no probe.
-pub(crate) async fn replicated(
+pub async fn replicated(
     node: &dyn AdminNode,
     call: &ApiCall,
     has_passed: &Cell<bool>,
@@ -135,7 +135,7 @@ fn degraded(facts: &NodeFacts) -> Option<String> {
 }
 
 /// `/version`.
-pub(crate) async fn version(_: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn version(_: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     text(concat!("rollcall ", env!("CARGO_PKG_VERSION")))
 }
 

@@ -8,14 +8,11 @@ use crate::node::AdminNode;
 use crate::operations::history;
 
 /// `/api/history`.
-pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     history::list(node, &call.params).await
 }
 
 /// `/api/subscribers`.
-pub(crate) async fn subscribers(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn subscribers(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     history::subscribers::list(node, &call.params).await
 }

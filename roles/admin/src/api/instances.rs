@@ -29,7 +29,7 @@ const NOT_OWN: ApiError = ApiError::Forbidden {
 
 /// What to do with the override of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OverrideAction {
+pub enum OverrideAction {
     /// Changes the fields in a JSON body.
     Set,
     /// Changes the fields in a form of the console.
@@ -38,7 +38,7 @@ pub(crate) enum OverrideAction {
 }
 
 /// The service that the parameters `service`, `namespace` or `instanceId`, and `group` name.
-pub(crate) fn service(params: &Params) -> Result<DataInfoId, ApiError> {
+pub fn service(params: &Params) -> Result<DataInfoId, ApiError> {
     match params.raw("service").unwrap_or_default() {
         "" => Err(ApiError::missing("service")),
         name => Ok(DataInfoId::new(name, params.instance_id()?, params.group()?)),
@@ -46,13 +46,13 @@ pub(crate) fn service(params: &Params) -> Result<DataInfoId, ApiError> {
 }
 
 /// The parameter `address`.
-pub(crate) fn address(params: &Params) -> Result<InstanceAddress, ApiError> {
+pub fn address(params: &Params) -> Result<InstanceAddress, ApiError> {
     let address = params.required("address")?.parse();
     address.map_err(|why| ApiError::Invalid { why })
 }
 
 /// `GET /api/instances?service=&group=&instanceId=`: all instances, including disabled ones.
-pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let service = service(&call.params)?;
     check_addresses(node, &service)?;
     let instances = overrides::instances_of(node, &service, None).await?;
@@ -60,10 +60,7 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
 }
 
 /// `GET /api/instances/remote?service=&group=&instanceId=`: the instances of a failover.
-pub(crate) async fn list_remote(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn list_remote(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let service = service(&call.params)?;
     check_addresses(node, &service)?;
     let remote = failovers::of_service(node, &service).await;
@@ -78,7 +75,7 @@ pub(crate) async fn list_remote(
 }
 
 /// All overrides in a scope, by service name and address.
-pub(crate) fn sorted_overrides(
+pub fn sorted_overrides(
     meta: &MetaState,
     scope: Option<&Arc<ServiceScope>>,
 ) -> Vec<(DataInfoId, InstanceAddress, Override)> {
@@ -90,7 +87,7 @@ pub(crate) fn sorted_overrides(
 }
 
 /// `GET /api/instances/overrides`: the overrides of the services that the parameters select.
-pub(crate) async fn list_overrides(
+pub async fn list_overrides(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -127,7 +124,7 @@ pub(crate) async fn list_overrides(
 }
 
 /// `POST /api/instances/override` and `/api/instances/lift`, with `?service=&group=&instanceId=&address=`.
-pub(crate) async fn change(
+pub async fn change(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
     action: OverrideAction,

@@ -18,7 +18,7 @@ use serde_json::Value;
 /// A publisher, subscriber or watcher.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct RegistrationJson<'a> {
+pub struct RegistrationJson<'a> {
     data_info_id: String,
     data_id: &'a str,
     client_id: Option<&'a str>,
@@ -112,7 +112,7 @@ struct DataBox<'a> {
     object: &'a str,
 }
 
-pub(crate) fn publisher(row: &PublisherRow) -> RegistrationJson<'_> {
+pub fn publisher(row: &PublisherRow) -> RegistrationJson<'_> {
     marked_publisher(row, &[])
 }
 
@@ -134,12 +134,12 @@ pub(crate) fn marked_publisher<'a>(
     registration(&row.registration, Some(1), kind)
 }
 
-pub(crate) fn subscriber(row: &SubscriberRow) -> RegistrationJson<'_> {
+pub fn subscriber(row: &SubscriberRow) -> RegistrationJson<'_> {
     let kind = KindSpecificJson::Subscriber { scope: row.scope.as_str(), element_type: None };
     registration(&row.registration, None, kind)
 }
 
-pub(crate) fn configurator(row: &ConfiguratorRow) -> RegistrationJson<'_> {
+pub fn configurator(row: &ConfiguratorRow) -> RegistrationJson<'_> {
     registration(&row.registration, None, KindSpecificJson::Watcher { data_type: "WATCHER" })
 }
 
@@ -171,7 +171,7 @@ fn registration<'a>(
 }
 
 /// Replaces the registration ids in another node's response with aliases.
-pub(crate) fn redact_ids(value: &mut Value) {
+pub fn redact_ids(value: &mut Value) {
     let alias = |id: &str| RegisterId::new(id).alias().to_string();
     match value {
         Value::Object(fields) => {
@@ -190,7 +190,7 @@ pub(crate) fn redact_ids(value: &mut Value) {
 }
 
 /// The details of a connection. SOFARegistry has no equivalent.
-pub(crate) fn connection(row: &ConnectionRow) -> ConnectionDetails {
+pub fn connection(row: &ConnectionRow) -> ConnectionDetails {
     let labels = row
         .client_info
         .labels

@@ -2,9 +2,9 @@
 //! admin ports. A key's secret is returned only by the request that adds or rotates the key.
 
 mod input;
-pub(crate) mod nacos;
-pub(crate) mod nacos_roles;
-pub(crate) mod users;
+pub mod nacos;
+pub mod nacos_roles;
+pub mod users;
 
 use std::cell::RefCell;
 
@@ -25,7 +25,7 @@ use crate::operations::settings;
 
 /// Whether a request changes a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum KeyRequest {
+pub enum KeyRequest {
     Commit,
     Preview,
 }
@@ -38,7 +38,7 @@ impl KeyRequest {
 }
 
 /// `/api/access`.
-pub(crate) async fn list(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn list(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let keys = AccessKey::all(&node.meta());
     let entries = keys.iter().map(|(name, key)| describe(node, name, key));
     reply::json(&entries.collect::<Vec<_>>())
@@ -126,7 +126,7 @@ async fn store(
 /// `/api/access/add?name=&publish=&subscribe=&readConfig=&writeConfig=&proposeConfig=&may=&anyway=`: adds a
 /// key, or changes the permissions of an existing key. That keeps its secret, unless the body has another
 /// `password`. A request with only a password keeps the permissions.
-pub(crate) async fn add(
+pub async fn add(
     node: &dyn AdminNode,
     call: &ApiCall,
     request: KeyRequest,
@@ -163,7 +163,7 @@ pub(crate) async fn add(
 }
 
 /// `/api/access/rotate?name=&untilMs=&forMs=`: gives a key another secret, or the `password` in the body.
-pub(crate) async fn rotate(
+pub async fn rotate(
     node: &dyn AdminNode,
     call: &ApiCall,
     request: KeyRequest,
@@ -195,7 +195,7 @@ fn unknown_key(meta: &MetaState, name: &str) -> AccessError {
 }
 
 /// `/api/access/remove?name=&anyway=`: revokes a key.
-pub(crate) async fn remove(
+pub async fn remove(
     node: &dyn AdminNode,
     call: &ApiCall,
     request: KeyRequest,

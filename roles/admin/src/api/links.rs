@@ -10,7 +10,7 @@ use super::ApiCall;
 use crate::node::AdminNode;
 
 /// `/api/links`: this node's identity and each established link.
-pub(crate) async fn list(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn list(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let facts = node.facts();
     let Some(local) = &facts.cluster else {
         return reply::json(&LinkList { cluster: None, node: None, links: Vec::new() });

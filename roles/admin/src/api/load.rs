@@ -15,7 +15,7 @@ peer_queries! {
 }
 
 /// `/api/load?node=`: the counters of the node with this name, id or address, or of this node.
-pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let facts = node.cluster().zip(call.params.value("node"));
     let Some((facts, name)) = facts else {
         return Ok(json(&local_load(node).await?));

@@ -21,10 +21,7 @@ use crate::operations::settings;
 
 /// `/decisionMode`: validates the mode and ignores it. SOFARegistry 5.4.2 stores it but never reads
 /// it, so the endpoint exists only for scripts that set it.
-pub(crate) async fn decision_mode(
-    _: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn decision_mode(_: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     match call.request.body.trim_ascii() {
         b"" | b"\"RUNTIME\"" | b"\"OFF\"" => Ok(reply::success()),
         _ => Err(ApiError::Body { why: "must be \"RUNTIME\" or \"OFF\", with the quotes".into() }),
@@ -32,10 +29,7 @@ pub(crate) async fn decision_mode(
 }
 
 /// `/blacklist/update`: replaces the blacklist.
-pub(crate) async fn blacklist(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn blacklist(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let text = std::str::from_utf8(&call.request.body);
     let text = text.map_err(|_| ApiError::Body { why: "is not valid UTF-8".into() })?;
     let command = MetaCommand::Blacklist {
@@ -148,7 +142,7 @@ fn version_field(fields: &Map<String, Value>) -> Result<i64, ApiError> {
 }
 
 /// `/persistentData/put`.
-pub(crate) async fn put(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn put(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let StoredValueRequest { id, version, data } = StoredValueRequest::parse(call)?;
     let value = data.ok_or(ApiError::missing("data"))?;
     prepare_change(node, call, &id).await?;
@@ -169,11 +163,7 @@ async fn prepare_change(
 }
 
 /// The command that stores a value. The id of a built-in setting yields that setting's own command.
-pub(crate) fn put_command(
-    id: DataInfoId,
-    version: i64,
-    value: Arc<str>,
-) -> Result<MetaCommand, ApiError> {
+pub fn put_command(id: DataInfoId, version: i64, value: Arc<str>) -> Result<MetaCommand, ApiError> {
     if let Some(switch) = Switch::ALL.into_iter().find(|switch| switch.data_info_id() == id) {
         let on = value.parse().map_err(|_| ApiError::Parameter {
             name: "data",
@@ -196,17 +186,14 @@ pub(crate) fn put_command(
 }
 
 /// `/persistentData/remove`.
-pub(crate) async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let StoredValueRequest { id, version, .. } = StoredValueRequest::parse(call)?;
     prepare_change(node, call, &id).await?;
     let remove = MetaCommand::Remove { data_info_id: id, version };
     openness::apply(node, call, vec![remove], None, Vec::new()).await
 }
 
-pub(crate) async fn apply(
-    node: &dyn AdminNode,
-    command: MetaCommand,
-) -> Result<HttpResponse, ApiError> {
+pub async fn apply(node: &dyn AdminNode, command: MetaCommand) -> Result<HttpResponse, ApiError> {
     match split_refusal(node.propose(command).await)? {
         Ok(ProposalOutcome { affected: 0, .. }) => Ok(reply::success()),
         Ok(ProposalOutcome { affected, .. }) => {
@@ -222,10 +209,7 @@ pub(super) fn response(outcome: Result<(), String>) -> HttpResponse {
 }
 
 /// `/persistentData/query?dataInfoId=`.
-pub(crate) async fn provided(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn provided(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
     struct StoredValueJson<'a> {
@@ -250,15 +234,12 @@ pub(crate) async fn provided(
 }
 
 /// `/datacenter/query`.
-pub(crate) async fn data_center(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn data_center(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     reply::json(&CommonResponse { success: true, message: Some(&node.facts().data_center) })
 }
 
 /// `/shutdown/update` with the form field `shutdown`.
-pub(crate) async fn shutdown(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn shutdown(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let form = Params::from_form(call.headers(), &call.request.body)?;
     let text = form.required("shutdown")?;
     let requested = text.parse().map_err(|_| ApiError::Parameter {
@@ -269,7 +250,7 @@ pub(crate) async fn shutdown(
 }
 
 /// `/shutdown/query`.
-pub(crate) async fn shutdown_query(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn shutdown_query(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     reply::json(&json!({ "switch": node.meta().is_shutdown_requested().to_string() }))
 }
 

@@ -1,7 +1,7 @@
 //! The Nacos admin endpoints that list clients and move them to other nodes. Requests for these
 //! paths on the Nacos port are handed over to this server.
 
-pub(crate) mod moves;
+pub mod moves;
 mod registrations;
 
 use std::collections::BTreeSet;
@@ -25,12 +25,12 @@ use super::{ApiCall, discovery};
 use crate::node::{AdminNode, QueryError};
 use crate::queries::gather;
 
-pub(crate) use moves::move_clients;
+pub use moves::move_clients;
 use registrations::ClientNames;
 
 /// A read-only endpoint of the Nacos admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NacosView {
+pub enum NacosView {
     /// The details of this node's connections.
     Current,
     /// The number of clients on each node.
@@ -55,7 +55,7 @@ const LOADER_FACTOR: f64 = 0.1;
 const ENVELOPE: [&str; 2] = [r#"{"code":0,"message":"success","data":"#, "}"];
 
 /// `/nacos/v2/core/loader/…`, `/nacos/v2/ns/client/…` and their version 3 equivalents.
-pub(crate) async fn show(
+pub async fn show(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
     view: NacosView,

@@ -146,7 +146,7 @@ async fn by_center(
 
 /// `/digest/{type}/node/query` on the meta port: the nodes of a role by data center, with their
 /// states.
-pub(crate) async fn query(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn query(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let (role, format) = (parse_role(&call.capture)?, node.facts().sofa_format);
     let mut centers = Map::new();
     for (center, nodes) in by_center(node, call, role).await {
@@ -204,10 +204,7 @@ fn serving_hosts(nodes: &[RoleNode]) -> Vec<&str> {
 /// `/digest/{type}/serverList/query` on the session port: the host of each node that serves a role
 /// in this data center. With `details=true`, all nodes of the role with their states, which is how
 /// another data center lists them.
-pub(crate) async fn server_list(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn server_list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let nodes = local(node, call, parse_role(&call.capture)?);
     Ok(match call.params.boolean("details")? {
         Some(true) => reply::json(&nodes),
@@ -217,7 +214,7 @@ pub(crate) async fn server_list(
 
 /// `/digest/{type}/serverList/query` on the data port: the same by data center. As in SOFARegistry
 /// 5.4.2, the list of data nodes excludes this node.
-pub(crate) async fn server_list_by_center(
+pub async fn server_list_by_center(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {

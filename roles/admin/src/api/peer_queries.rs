@@ -10,8 +10,9 @@ use serde_json::to_vec;
 
 use super::session_nodes::{self, ClientServices};
 use super::{centers, data, nacos, nodes, session, voter_list};
+use crate::catalog;
 use crate::node::AdminNode;
-use crate::operations::{catalog, dns_names, history, overrides};
+use crate::operations::{dns_names, history, overrides};
 use crate::peer_query::{
     AdminPeerQuery, CatalogPeerQuery, HistoryQuery, OperatorQuery, ScopedQuery, Survey,
 };

@@ -27,10 +27,7 @@ use crate::queries::scan::{ClusterScan, ResultBudget, ScanRow, search_rows};
 use crate::queries::survey::listing::{ServiceListing, ServiceSearch};
 
 /// `/api/services?service=&named=&instanceId=&group=&address=&sort=`.
-pub(crate) async fn services(
-    node: &Rc<dyn AdminNode>,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn services(node: &Rc<dyn AdminNode>, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let search = ServiceSearch::from_params(&call.params)?;
     RowResponse::respond(node, async move |out| {
         let node = Rc::clone(&out.node);
@@ -51,10 +48,7 @@ pub(crate) async fn services(
 
 /// `/api/registrations?address=`: the publishers of an address, and all that its clients have
 /// registered.
-pub(crate) async fn registrations(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn registrations(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let filter =
         RowFilter { named: String::new(), address: call.params.required("address")?.to_owned() };
     let mut scan = ClusterScan::new(node);
@@ -96,10 +90,7 @@ fn owner_name(node: &dyn AdminNode, service: &DataInfoId) -> Option<String> {
 }
 
 /// `/api/clients?address=`: the connections of all session nodes.
-pub(crate) async fn clients(
-    node: &Rc<dyn AdminNode>,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn clients(node: &Rc<dyn AdminNode>, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let address = call.params.value("address").unwrap_or_default().to_owned();
     RowResponse::respond(node, async move |out| {
         let node = Rc::clone(&out.node);

@@ -98,7 +98,7 @@ impl DigestStyle {
 }
 
 /// `/digest/{type}/data/query?dataInfoId=`.
-pub(crate) async fn by_data_info_id(
+pub async fn by_data_info_id(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -178,7 +178,7 @@ pub(super) async fn of_service(
 }
 
 /// `/digest/{type}/connect/query` with `["ip:port"]`.
-pub(crate) async fn by_connection(
+pub async fn by_connection(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -287,7 +287,7 @@ async fn close_list(
 }
 
 /// `/digest/data/count`.
-pub(crate) async fn count(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn count(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let counts = gather::counts(node).await?;
     let hidden = hidden_subscribers(node).await?;
     let line = format!(
@@ -322,13 +322,13 @@ pub(crate) fn text_line(call: &ApiCall, line: String) -> HttpResponse {
 }
 
 /// `/digest/pushSwitch`.
-pub(crate) async fn push_switch(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn push_switch(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let push_switch = if node.meta().is_push_stopped() { "closed" } else { "open" };
     json(&serde_json::json!({ "pushSwitch": push_switch }))
 }
 
 /// `/digest/getDataInfoIdList`.
-pub(crate) async fn data_info_ids(
+pub async fn data_info_ids(
     node: &Rc<dyn AdminNode>,
     _: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -343,7 +343,7 @@ pub(crate) async fn data_info_ids(
 }
 
 /// `/digest/checkSumDataInfoIdList`: Java's `hashCode` of the set of ids, for comparing servers.
-pub(crate) async fn data_info_ids_checksum(
+pub async fn data_info_ids_checksum(
     node: &dyn AdminNode,
     _: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -366,7 +366,7 @@ pub(crate) async fn data_info_ids_checksum(
 ///
 /// Sorting needs the whole response in memory, so only one such request runs at a time, and the
 /// number of ids is limited.
-pub(crate) async fn data_info_ids_by_count(
+pub async fn data_info_ids_by_count(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -462,7 +462,7 @@ impl RegistrationCounts {
 
 /// `/digest/data/queryPublisher?dataInfoId=`: a short entry for each publisher of a service.
 /// `/digest/data/zone/queryPublisher` covers only the session nodes of this zone.
-pub(crate) async fn publishers_of(
+pub async fn publishers_of(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
     reach: Reach,
@@ -512,10 +512,7 @@ pub(crate) async fn publishers_of(
 }
 
 /// `/connections/query`: the addresses of all clients.
-pub(crate) async fn connections(
-    node: &Rc<dyn AdminNode>,
-    _: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn connections(node: &Rc<dyn AdminNode>, _: &ApiCall) -> Result<HttpResponse, ApiError> {
     RowResponse::respond(node, async |out| {
         let query = |after| Query::Connections { address: None, after };
         let write = async |out: &mut RowResponse, row: ConnectionRow| {
@@ -527,7 +524,7 @@ pub(crate) async fn connections(
 }
 
 /// `/connections/details`: the details of all connections, or of the one with `address=ip:port`.
-pub(crate) async fn connection_details(
+pub async fn connection_details(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {

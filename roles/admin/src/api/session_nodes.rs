@@ -33,7 +33,7 @@ peer_queries! {
 
 /// Which session nodes a request covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub enum Reach {
     /// Those in the zone of this node.
     Zone,
     Cluster,
@@ -78,7 +78,7 @@ pub(super) fn disabled_addresses(node: &dyn AdminNode) -> Vec<IpAddr> {
 }
 
 /// `/api/clientManager/zone/queryClientOff`: the disabled addresses, by session node.
-pub(crate) async fn disabled_by_node(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
+pub async fn disabled_by_node(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let others = ask_all(node, Reach::Zone.of(node), DisabledAddresses).await;
     let own = node.facts().roles.session;
     let own = own.then(|| (node.cluster().map(|it| it.node), Some(disabled_addresses(node))));
@@ -107,10 +107,7 @@ pub(super) async fn applied_version(node: &dyn AdminNode) -> Result<i64, QueryEr
 
 /// `/api/clientManager/persistence/checkVersion?version=`: succeeds when every session node has
 /// applied this version of the list of disabled clients.
-pub(crate) async fn check_version(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn check_version(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let text = call.params.required("version")?;
     let wanted: i64 = text.parse().map_err(|_| ApiError::Parameter {
         name: "version",
@@ -217,7 +214,7 @@ fn add(
 }
 
 /// `/digest/data/queryDetail?ips=`: the services of the clients at these addresses, on all nodes.
-pub(crate) async fn services_of_clients(
+pub async fn services_of_clients(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {

@@ -8,6 +8,6 @@ use super::ApiCall;
 use crate::node::AdminNode;
 
 /// `/api/access/roles/support`, `/api/centers/support` and `/api/configs/drafts/support`.
-pub(crate) async fn show(_: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn show(_: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     reply::json(&json!({ "refusal": null }))
 }

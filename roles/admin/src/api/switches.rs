@@ -11,7 +11,7 @@ use super::{ApiCall, address_lists, meta};
 use crate::node::{AdminNode, split_refusal};
 
 /// `/digest/pushSwitch`: the fields of SOFARegistry 5.4.2 and of 6.x, which do not collide.
-pub(crate) async fn push_switch(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn push_switch(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let is_v6 = node.facts().sofa_format == SofaFormat::V6;
     let (settings, mut fields) = (node.meta(), Map::new());
     let mut add = |name: &str, text: &str| fields.insert(name.to_owned(), text.into());
@@ -32,7 +32,7 @@ pub(crate) async fn push_switch(node: &dyn AdminNode, _: &ApiCall) -> HttpRespon
 }
 
 /// `/renewSwitch/get`: the switches as strings, with `"null"` for one that was never set.
-pub(crate) async fn renew_switches(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn renew_switches(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let meta = node.meta();
     let text = |switch| meta.switch(switch).map_or("null".to_owned(), |on| on.to_string());
     reply::json(&json!({
@@ -43,7 +43,7 @@ pub(crate) async fn renew_switches(node: &dyn AdminNode, _: &ApiCall) -> HttpRes
 
 /// `/stopPushDataSwitch/…` and `/renewSwitch/…`. Stopping or resuming pushes also empties the list
 /// of `grayOpen`.
-pub(crate) async fn set(
+pub async fn set(
     node: &dyn AdminNode,
     switches: &[Switch],
     on: bool,
@@ -63,10 +63,7 @@ pub(crate) async fn set(
 
 /// `/stopPushDataSwitch/grayOpen` with `{"ips":[…]}`: replaces the list of clients that receive
 /// pushes while pushes are stopped.
-pub(crate) async fn gray_open(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn gray_open(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     reply::check_type(call.headers(), reply::JSON)?;
     let text = std::str::from_utf8(&call.request.body);
     let ips = match text {

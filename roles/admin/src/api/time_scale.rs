@@ -11,12 +11,12 @@ use crate::node::AdminNode;
 use crate::operations::settings;
 
 /// `GET /api/nacos/last-ref-time`.
-pub(crate) async fn show(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn show(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     reply::json(&TimeScaleSetting { scale: time_scale::current(&node.meta()).as_str().to_owned() })
 }
 
 /// `POST /api/nacos/last-ref-time?scale=`.
-pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let scale = call.params.required("scale")?.parse::<TimeScale>();
     let scale = scale.map_err(|()| ApiError::Parameter {
         name: "scale",

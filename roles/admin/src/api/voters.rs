@@ -23,7 +23,7 @@ use plan::Candidate;
 /// role on a node. A node that is down can be removed too.
 ///
 /// With `replacing=`, a node is added only if that other node can be removed afterwards.
-pub(crate) async fn change(
+pub async fn change(
     node: &dyn AdminNode,
     call: &ApiCall,
     runs_meta: bool,
@@ -72,7 +72,7 @@ fn absent_voter(cluster: &ClusterFacts, name: &str) -> Option<NodeId> {
 
 /// `/api/cluster/meta/recover`: restarts the cluster from this node's state after a majority of
 /// meta nodes was permanently lost.
-pub(crate) async fn recover(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn recover(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     match node.recover().await {
         Ok(resumed) => {
             let recovery = Recovery {
@@ -88,7 +88,7 @@ pub(crate) async fn recover(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
 
 /// `/manage/queryPeer`: the hosts of the voters, including those that are down. Voters that share a
 /// host have their ports too.
-pub(crate) async fn peers(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
+pub async fn peers(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let Some(cluster) = node.cluster() else {
         return reply::json(&[discovery::local_host(node, &node.facts(), &call.request)]);
     };
@@ -105,7 +105,7 @@ pub(crate) async fn peers(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse 
 
 /// `/manage/changePeer` with the form field `ipAddressList`: makes exactly these nodes the meta
 /// nodes, or changes nothing.
-pub(crate) async fn change_peers(
+pub async fn change_peers(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -126,10 +126,7 @@ pub(crate) async fn change_peers(
 
 /// `/manage/resetPeer` with this node in the form field `ipAddressList`: makes it the only meta
 /// node after the majority was lost.
-pub(crate) async fn reset_peers(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn reset_peers(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let requested = match requested_addresses(call)? {
         Ok(requested) => requested,
         Err(refused) => return Ok(refused),
@@ -149,7 +146,7 @@ pub(crate) async fn reset_peers(
 }
 
 /// `/manage/removePeer` with `{"ip":"dataCenter"}`: removes all of these voters, or none.
-pub(crate) async fn remove_peers(
+pub async fn remove_peers(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {

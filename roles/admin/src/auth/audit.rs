@@ -28,14 +28,14 @@ const REFUSAL_LOG_PERIOD: Duration = Duration::from_secs(60);
 
 /// Logs rejected requests.
 #[derive(Default)]
-pub(crate) struct AuditLog {
+pub struct AuditLog {
     refusals: RefCell<BTreeMap<&'static str, LogLimiter>>,
 }
 
 impl AuditLog {
     /// Logs a rejected request: as a warning if its credentials or host name were the cause,
     /// otherwise at debug level. `user` returns the name that a proxy has sent, if that was the cause.
-    pub(crate) fn log_rejection(
+    pub fn log_rejection(
         &self,
         role: Role,
         head: &RequestHead,
@@ -68,14 +68,14 @@ impl AuditLog {
 struct ChangeDetail(String);
 
 /// Attaches a text for the audit line, in place of a body that must not be logged.
-pub(crate) fn with_detail(mut response: HttpResponse, detail: String) -> HttpResponse {
+pub fn with_detail(mut response: HttpResponse, detail: String) -> HttpResponse {
     let detail = ChangeDetail(truncated(redact(&detail)));
     response.extensions_mut().insert(detail);
     response
 }
 
 /// An admin change in progress, which is logged when it finishes or is dropped.
-pub(crate) struct AuditEntry {
+pub struct AuditEntry {
     role: Role,
     grant: AdminGrant,
     path: String,
@@ -96,7 +96,7 @@ impl Drop for AuditEntry {
 }
 
 impl AuditEntry {
-    pub(crate) fn new(
+    pub fn new(
         role: Role,
         route: RoutePolicy,
         grant: AdminGrant,
@@ -123,7 +123,7 @@ impl AuditEntry {
     }
 
     /// Logs the outcome, and records it for the console.
-    pub(crate) fn finish(mut self, outcome: &Result<HttpResponse, ApiError>, at_ms: u64) {
+    pub fn finish(mut self, outcome: &Result<HttpResponse, ApiError>, at_ms: u64) {
         self.is_logged = true;
         if let Ok(response) = outcome
             && let Some(ChangeDetail(detail)) = response.extensions().get()

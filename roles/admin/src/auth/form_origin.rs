@@ -17,7 +17,7 @@ const CROSS_ORIGIN: ApiError = ApiError::Forbidden {
 
 /// The accepted origin of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FormOrigin<'a> {
+pub enum FormOrigin<'a> {
     /// A form from the origin that it is sent to, or a read, whose response other origins cannot see.
     Own,
     /// A form from this origin, whose name is in `[admin] host_names`. The proxy has hidden its own port, so the
@@ -27,7 +27,7 @@ pub(crate) enum FormOrigin<'a> {
 
 impl<'a> FormOrigin<'a> {
     /// The origin of a request, or the refusal of a form from any other page.
-    pub(crate) fn of(head: &'a RequestHead, access: &AccessPolicy) -> Result<Self, ApiError> {
+    pub fn of(head: &'a RequestHead, access: &AccessPolicy) -> Result<Self, ApiError> {
         if [Method::GET, Method::HEAD].contains(&head.method) {
             return Ok(Self::Own);
         }

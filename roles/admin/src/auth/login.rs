@@ -14,16 +14,16 @@ use crate::node::AdminNode;
 
 /// An attempt to log in as a key. The error of each check is how long the address must wait.
 #[derive(Clone, Copy)]
-pub(crate) struct Login<'a> {
-    pub(crate) name: &'a str,
+pub struct Login<'a> {
+    pub name: &'a str,
     /// The key's password, or its generated secret.
-    pub(crate) password: &'a str,
-    pub(crate) peer: SocketAddr,
+    pub password: &'a str,
+    pub peer: SocketAddr,
 }
 
 impl Login<'_> {
     /// Returns the [`credential`] of the valid secret that the password stands for.
-    pub(crate) async fn check(
+    pub async fn check(
         self,
         node: &dyn AdminNode,
         policy: &AccessPolicy,
@@ -56,7 +56,7 @@ impl Login<'_> {
     }
 
     /// Whether the password is the key's current one, and not one that a rotation keeps valid.
-    pub(crate) async fn is_current(
+    pub async fn is_current(
         self,
         node: &dyn AdminNode,
         policy: &AccessPolicy,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::access::Principal;
 use rollcall_meta_core::MetaState;
-use rollcall_meta_core::auth::{ANONYMOUS, EffectiveKey, Permission};
+use rollcall_meta_core::auth::{AccessKey, Permission, Rights};
 use rollcall_protocol::model::names::DataInfoId;
 
 use crate::node::AdminNode;
@@ -20,42 +20,36 @@ pub(crate) const PUBLISH_DENIED: ApiError = ApiError::Forbidden {
     why: "permission denied: changing an instance needs a key or role whose --publish matches its service, or the operate permission (`--may operate`); check the namespace",
 };
 
-/// The holder of a key. As on the client ports, it also has the permissions of the anonymous key.
+/// The holder of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Member {
-    pub(crate) principal: Principal,
-    pub(crate) services: Arc<ServiceScope>,
-    /// Those that it has for some service or entry.
-    permissions: Vec<Permission>,
+pub struct Member {
+    pub principal: Principal,
+    pub services: Arc<ServiceScope>,
+    pub(super) rights: Rights,
 }
 
 impl Member {
-    pub(crate) fn find(name: &str, is_certificate: bool, meta_state: &MetaState) -> Option<Self> {
+    pub fn find(name: &str, is_certificate: bool, meta_state: &MetaState) -> Option<Self> {
         use Permission::{Publish, Subscribe};
-        let own = EffectiveKey::find(meta_state, name)?;
+        let own = AccessKey::find(meta_state, name)?;
         let principal = if is_certificate {
             Principal::certificate(name)
         } else {
             Principal::key(name, own.generation())
         };
-        let keys = [Some(own), EffectiveKey::find(meta_state, ANONYMOUS)];
-        let patterns = |wanted| keys.iter().flatten().flat_map(move |key| key.patterns(wanted));
-        let all = Permission::ALL.into_iter();
-        Some(Self {
-            principal,
-            services: Arc::new(ServiceScope::new(patterns(Publish), patterns(Subscribe))),
-            permissions: all.filter(|it| patterns(*it).next().is_some()).collect(),
-        })
+        let rights = Rights::find(meta_state, Some(name));
+        let services = ServiceScope::new(rights.patterns(Publish), rights.patterns(Subscribe));
+        Some(Self { principal, services: Arc::new(services), rights })
     }
 
     /// Whether it has one of these permissions for some service or entry.
     pub(super) fn has_any(&self, wanted: &[Permission]) -> bool {
-        wanted.iter().any(|it| self.permissions.contains(it))
+        wanted.iter().any(|it| self.rights.has_any(*it))
     }
 }
 
 /// Explains why a scoped node would show nothing of a service's addresses.
-pub(crate) fn check_addresses(node: &dyn AdminNode, service: &DataInfoId) -> Result<(), ApiError> {
+pub fn check_addresses(node: &dyn AdminNode, service: &DataInfoId) -> Result<(), ApiError> {
     let is_visible = node.scope().is_none_or(|it| it.sees_addresses(service));
     is_visible.then_some(()).ok_or(SUBSCRIBE_DENIED)
 }

@@ -4,22 +4,21 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_io::http::Urgency;
 use rollcall_meta_core::auth::{AdminRole, Permission};
 
-use super::config_store_rights::READ_DENIED;
 use super::member::{Member, PUBLISH_DENIED, SUBSCRIBE_DENIED};
+use crate::config_store::READ_DENIED;
 
 /// Who may use a route, and how its requests are audited.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RoutePolicy {
-    pub(crate) required_role: AdminRole,
-    pub(crate) members: MemberRule,
-    pub(crate) urgency: Urgency,
+pub struct RoutePolicy {
+    pub required_role: AdminRole,
+    pub members: MemberRule,
+    pub urgency: Urgency,
     /// Whether the route changes something. Such a route is audited, and HEAD never triggers it.
-    pub(crate) is_change: bool,
+    pub is_change: bool,
     /// Whether the body may hold a password, a hash or a signing key.
-    pub(crate) carries_secrets: bool,
-    /// If this is set, the handler gets the caller's rights to config entries, and checks
-    /// them for each entry.
-    pub(crate) configs: Option<ConfigUse>,
+    pub carries_secrets: bool,
+    /// If this is set, the handler's view of the config entries has the caller's rights.
+    pub configs: Option<ConfigUse>,
 }
 
 /// Which keys may use a route although they lack its role.
@@ -27,7 +26,7 @@ pub(crate) struct RoutePolicy {
 /// Unless the rule is [`Self::RoleOnly`] or [`Self::AnyKey`], the handler gets a node that shows only the
 /// services of a caller without an admin role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MemberRule {
+pub enum MemberRule {
     /// None.
     RoleOnly,
     /// Every valid key, also one without a permission. The handler must concern only the caller's own key.
@@ -57,7 +56,7 @@ impl MemberRule {
     }
 
     /// Whether the handler's node is limited to the services of a caller without an admin role.
-    pub(crate) fn is_scoped(self) -> bool {
+    pub fn is_scoped(self) -> bool {
         !matches!(self, Self::RoleOnly | Self::AnyKey)
     }
 
@@ -80,7 +79,7 @@ impl MemberRule {
 
 /// What a route does with config entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ConfigUse {
+pub enum ConfigUse {
     /// Shows them in a console page or a backup. The caller needs the route's role, or what its [`MemberRule`] asks.
     Show,
     /// Reads them. The permission to read any entry replaces the route's role.
@@ -89,13 +88,15 @@ pub(crate) enum ConfigUse {
     Write,
     /// Shows drafts. It admits like [`Self::Show`], but also for an entry that the caller may not list.
     ShowDrafts,
+    /// Stores those of a backup. The caller needs the route's role.
+    Restore,
     /// Changes a draft. The permission to propose for any entry replaces the role.
     Propose,
 }
 
 impl RoutePolicy {
     /// The policy of an ordinary read.
-    pub(crate) const READ: Self = Self {
+    pub const READ: Self = Self {
         required_role: AdminRole::Read,
         members: MemberRule::RoleOnly,
         urgency: Urgency::Ordinary,
@@ -105,20 +106,20 @@ impl RoutePolicy {
     };
 
     /// The policy for clients and probes: no credentials, and served even under overload.
-    pub(crate) const VITAL: Self =
+    pub const VITAL: Self =
         Self { required_role: AdminRole::Nothing, urgency: Urgency::Vital, ..Self::READ };
 
     /// The policy of the console's first page, which decides who may sign in.
-    pub(crate) const START_PAGE: Self = Self { members: MemberRule::AnyPermission, ..Self::READ };
+    pub const START_PAGE: Self = Self { members: MemberRule::AnyPermission, ..Self::READ };
 
-    pub(crate) fn change(required_role: AdminRole) -> Self {
+    pub fn change(required_role: AdminRole) -> Self {
         Self { required_role, is_change: true, ..Self::READ }
     }
 
     /// The permission for config entries that admits a caller without the route's role.
     pub(crate) fn config_permission(self) -> Option<Permission> {
         match self.configs.filter(|_| self.members == MemberRule::Configs)? {
-            ConfigUse::Show | ConfigUse::ShowDrafts => None,
+            ConfigUse::Show | ConfigUse::ShowDrafts | ConfigUse::Restore => None,
             ConfigUse::Read => Some(Permission::ReadConfig),
             ConfigUse::Write => Some(Permission::WriteConfig),
             ConfigUse::Propose => Some(Permission::ProposeConfig),
@@ -126,7 +127,7 @@ impl RoutePolicy {
     }
 
     /// Whether the body may hold the content of config entries.
-    pub(crate) fn carries_configs(self) -> bool {
+    pub fn carries_configs(self) -> bool {
         matches!(self.configs, Some(ConfigUse::Write | ConfigUse::Propose))
     }
 }

@@ -13,6 +13,7 @@ use std::cell::Cell;
 use std::fmt;
 use std::time::Duration;
 
+use data_encoding::HEXLOWER;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, COOKIE, HeaderValue, ORIGIN};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
@@ -45,7 +46,7 @@ const TOKEN_KEY_NAME: &str = "";
 
 /// Who is signed in to the console.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Account {
+pub enum Account {
     AdminToken,
     /// The holder of a ticket for this key.
     Key(Box<str>),
@@ -54,7 +55,7 @@ pub(crate) enum Account {
 }
 
 impl Account {
-    pub(crate) fn key_name(&self) -> Option<&str> {
+    pub fn key_name(&self) -> Option<&str> {
         match self {
             Self::AdminToken => None,
             Self::Key(name) | Self::Proxied(name) => Some(name),
@@ -69,23 +70,23 @@ impl fmt::Display for Account {
 }
 
 /// A request of a user who is signed in.
-pub(crate) struct SignIn {
+pub struct SignIn {
     /// The request, with the user's secret as its bearer token.
-    pub(crate) head: RequestHead,
-    pub(crate) account: Account,
+    pub head: RequestHead,
+    pub account: Account,
 }
 
 /// A valid ticket.
-pub(crate) struct Ticket {
+pub struct Ticket {
     /// Empty for the admin token.
-    pub(crate) key_name: Box<str>,
+    pub key_name: Box<str>,
     /// It also tells the sign-ins of one account apart.
-    pub(crate) expires_ms: u64,
+    pub expires_ms: u64,
     credential: MaskedString,
 }
 
 /// Issues and verifies tickets.
-pub(crate) struct Tickets {
+pub struct Tickets {
     root: Secret,
     /// The expiry of the last ticket that this node has issued.
     last_expiry_ms: Cell<u64>,
@@ -94,10 +95,10 @@ pub(crate) struct Tickets {
 impl Tickets {
     /// Without a cluster secret, a random one is used, and tickets are valid only on this node
     /// until it exits.
-    pub(crate) fn new(access: &AccessPolicy) -> Self {
+    pub fn new(access: &AccessPolicy) -> Self {
         let random_secret = || {
-            let text = random_bytes::<32>().map(|byte| format!("{byte:02x}"));
-            Secret::new(text.concat().as_bytes()).expect("the length is valid for a secret")
+            let text = HEXLOWER.encode(&random_bytes::<32>());
+            Secret::new(text.as_bytes()).expect("the length is valid for a secret")
         };
         Self {
             root: access.root_secret.clone().unwrap_or_else(random_secret),
@@ -106,7 +107,7 @@ impl Tickets {
     }
 
     /// The cookie for a credential, or `None` if that is neither the token nor an access key.
-    pub(crate) fn issue(
+    pub fn issue(
         &self,
         credential: &str,
         access: &AccessPolicy,
@@ -148,13 +149,13 @@ impl Tickets {
     }
 
     /// The cookie that deletes a ticket.
-    pub(crate) fn clear_cookie() -> HeaderValue {
+    pub fn clear_cookie() -> HeaderValue {
         HeaderValue::from_static("rollcall=; Path=/console; Max-Age=0; HttpOnly; SameSite=Strict")
     }
 
     /// Returns `None` if the request has no valid ticket. A ticket replaces the `Authorization` header, which a
     /// gateway may have added for its own purposes.
-    pub(crate) fn redeem(
+    pub fn redeem(
         &self,
         head: &RequestHead,
         access: &AccessPolicy,
@@ -173,7 +174,7 @@ impl Tickets {
     }
 
     /// The valid tickets among the cookies of a request.
-    pub(crate) fn valid(
+    pub fn valid(
         &self,
         headers: &HeaderMap,
         access: &AccessPolicy,
@@ -198,7 +199,7 @@ impl Tickets {
     }
 
     /// A number that tells a user from all others, also from an earlier one with the same name. It is no secret.
-    pub(crate) fn user_tag(&self, name: &str, key: Option<&AccessKey>) -> u64 {
+    pub fn user_tag(&self, name: &str, key: Option<&AccessKey>) -> u64 {
         let generation = key.map(|it| it.generation().to_le_bytes().to_vec());
         let tag = self.root.derive(TAG_PURPOSE, &[name.into(), generation.unwrap_or_default()]);
         tag.iter().take(8).fold(0, |tag, byte| tag << 8 | u64::from(*byte))
@@ -206,8 +207,7 @@ impl Tickets {
 
     fn proof(&self, credential: &str, expires_ms: u64) -> String {
         let parts = [credential.into(), expires_ms.to_le_bytes().to_vec()];
-        let proof = self.root.derive(PURPOSE, &parts);
-        proof.map(|byte| format!("{byte:02x}")).concat()
+        HEXLOWER.encode(&self.root.derive(PURPOSE, &parts))
     }
 }
 
@@ -230,7 +230,7 @@ fn key_credentials(
 }
 
 /// A copy of the request with a secret that was already verified as its bearer token.
-pub(crate) fn with_bearer(head: &RequestHead, credential: &str) -> Option<RequestHead> {
+pub fn with_bearer(head: &RequestHead, credential: &str) -> Option<RequestHead> {
     let mut head = head.clone();
     let credential = HeaderValue::from_str(&format!("Bearer {credential}")).ok()?;
     head.headers.insert(AUTHORIZATION, credential);
@@ -243,7 +243,7 @@ fn is_same(secret: Option<&MaskedString>, credential: &str) -> bool {
 }
 
 /// Whether a request has a ticket, which may be invalid.
-pub(crate) fn has_ticket(headers: &HeaderMap) -> bool {
+pub fn has_ticket(headers: &HeaderMap) -> bool {
     tickets(headers).next().is_some()
 }
 
@@ -252,10 +252,7 @@ fn tickets(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 }
 
 /// The values of the cookies with this name.
-pub(crate) fn cookies<'a>(
-    headers: &'a HeaderMap,
-    name: &'static str,
-) -> impl Iterator<Item = &'a str> {
+pub fn cookies<'a>(headers: &'a HeaderMap, name: &'static str) -> impl Iterator<Item = &'a str> {
     let cookies = headers.get_all(COOKIE).iter();
     // The cookies of other applications on this host may have any bytes.
     let pairs = cookies.flat_map(|cookies| cookies.as_bytes().split(|byte| *byte == b';'));
@@ -265,7 +262,7 @@ pub(crate) fn cookies<'a>(
 
 /// Checks that the request is a read, or a form from a page of the console. A form from another port of this
 /// host is same-site and carries the cookie. Behind a proxy, only the origin of the sign-in tells the two apart.
-pub(crate) fn check_form(head: &RequestHead, access: &AccessPolicy) -> Result<(), ApiError> {
+pub fn check_form(head: &RequestHead, access: &AccessPolicy) -> Result<(), ApiError> {
     let is_own = FormOrigin::of(head, access)? == FormOrigin::Own;
     let origin = head.headers.get(ORIGIN).and_then(|it| it.to_str().ok());
     let Some(suffix) = origin.filter(|_| !head.method.is_safe()).map(origin_suffix) else {

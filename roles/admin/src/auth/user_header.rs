@@ -28,7 +28,7 @@ const HIDDEN_ORIGIN: ApiError = ApiError::Forbidden {
 };
 
 /// The name of the header, if a trusted proxy has sent it with a request for the console.
-pub(crate) fn find<'a>(
+pub fn find<'a>(
     policy: &'a AccessPolicy,
     head: &RequestHead,
     peer: SocketAddr,
@@ -44,18 +44,14 @@ pub(crate) fn find<'a>(
 }
 
 /// The name that the proxy has sent, if `error` is its refusal. It is cut to a length that any user's name fits in.
-pub(crate) fn refused_name(
-    policy: &AccessPolicy,
-    head: &RequestHead,
-    error: &ApiError,
-) -> Option<String> {
+pub fn refused_name(policy: &AccessPolicy, head: &RequestHead, error: &ApiError) -> Option<String> {
     let header = policy.console_user_header.as_ref().filter(|_| *error == UNKNOWN_USER)?;
     let name = head.headers.get(header)?.as_bytes();
     Some(String::from_utf8_lossy(&name[..name.len().min(limits::NAME_BYTES_MAX)]).into_owned())
 }
 
 /// The sign-in of the user in a header that [`find`] has returned.
-pub(crate) fn sign_in(
+pub fn sign_in(
     node: &dyn AdminNode,
     policy: &AccessPolicy,
     head: &RequestHead,

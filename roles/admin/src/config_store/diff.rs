@@ -23,24 +23,24 @@ pub struct Hunk<'a> {
 
 /// Whole lines with the same sign. It is never empty.
 #[derive(Clone, Copy)]
-pub(crate) struct Block<'a> {
+pub struct Block<'a> {
     /// A space, `-` or `+`.
-    pub(crate) sign: char,
+    pub sign: char,
     pub(crate) text: &'a str,
 }
 
 impl<'a> Block<'a> {
-    pub(crate) fn line_count(self) -> usize {
+    pub fn line_count(self) -> usize {
         lines_of(self.text).count()
     }
 
     /// The lines without their line feeds.
-    pub(crate) fn lines(self) -> impl Iterator<Item = &'a str> {
+    pub fn lines(self) -> impl Iterator<Item = &'a str> {
         self.text.split_terminator('\n')
     }
 
     /// The line that follows a block without a final line feed, with its sign.
-    pub(crate) fn remark(self) -> Option<(char, &'a str)> {
+    pub fn remark(self) -> Option<(char, &'a str)> {
         (!self.text.ends_with('\n')).then_some(('\\', " No newline at end of file"))
     }
 }
@@ -71,12 +71,12 @@ impl<'a> Hunk<'a> {
         self.is_coarse
     }
 
-    pub(crate) fn blocks(&self) -> &[Block<'a>] {
+    pub fn blocks(&self) -> &[Block<'a>] {
         &self.blocks
     }
 
     /// The number of lines with this sign.
-    pub(crate) fn line_count(&self, sign: char) -> usize {
+    pub fn line_count(&self, sign: char) -> usize {
         self.blocks.iter().filter(|it| it.sign == sign).map(|it| it.line_count()).sum()
     }
 

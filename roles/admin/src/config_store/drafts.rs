@@ -1,6 +1,7 @@
-//! Drafts for operators: who sees one, and its proposal, approval, rejection and withdrawal.
+//! Drafts for operators: their proposal, approval, rejection and withdrawal.
 
-pub(crate) mod side_effects;
+mod listed;
+pub mod side_effects;
 
 use std::sync::Arc;
 
@@ -8,14 +9,13 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::auth::ANONYMOUS;
 use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigPart, Draft, DraftChange,
-    GrayRule, KeptAttributes, Review,
+    GrayRule, Review,
 };
 
-use super::{ConfigEdit, ConfigEditor, find, invalid, read, record};
-use crate::auth::config_store_rights::ConfigRights;
-use crate::node::AdminNode;
-use crate::operations::config_checks::warnings;
+use super::{ConfigEdit, ConfigEditor, find, invalid, record};
 use crate::operations::settings;
+
+pub use listed::ListedDraft;
 
 /// How the error for a draft that does not exist begins.
 pub const NO_SUCH_DRAFT: &str = "no draft";
@@ -29,59 +29,16 @@ const REVIEW_DENIED: ApiError = ApiError::Forbidden {
     why: "reviewing a draft needs the admin token, the role administer, or a key whose --read-config and --write-config match the entry",
 };
 
-/// Someone who looks at drafts.
-#[derive(Clone, Copy)]
-pub(crate) struct DraftViewer<'a> {
-    /// The name of the caller's credential.
-    pub(crate) name: &'a str,
-    pub(crate) rights: &'a ConfigRights,
-}
-
 /// A reviewer's decision about one revision of a draft.
-pub(crate) struct Verdict<'a> {
-    pub(crate) key: &'a ConfigKey,
-    pub(crate) author: &'a str,
-    pub(crate) revision: &'a str,
-    pub(crate) comment: &'a str,
-}
-
-impl DraftViewer<'_> {
-    /// Whether the caller is this author.
-    pub(crate) fn is(self, author: &str) -> bool {
-        self.name == author && !self.rights.shares_token_name
-    }
-
-    /// Whether the caller may know of this author's draft. Its content, base and revision also need the
-    /// permission to read the entry.
-    pub(crate) fn may_list(self, key: &ConfigKey, author: &str) -> bool {
-        self.is(author) || self.rights.may_review(key)
-    }
-
-    /// Whether a draft waits for a review that the caller can give.
-    pub(crate) fn is_awaited_by(self, entry: &ConfigEntry) -> bool {
-        entry.draft().is_some_and(|it| it.is_waiting() && it.author() != self.name)
-            && self.rights.may_review(entry.key())
-    }
-
-    /// The draft of this author, if the caller [may list](Self::may_list) it.
-    pub(crate) fn find(
-        self,
-        node: &dyn AdminNode,
-        key: &ConfigKey,
-        author: &str,
-    ) -> Result<Arc<ConfigEntry>, ApiError> {
-        if !self.may_list(key, author) {
-            return Err(REVIEW_DENIED);
-        }
-        read(node, |it| it.draft(key, author).cloned())?.ok_or_else(|| no_such_draft(key, author))
-    }
+pub struct Verdict<'a> {
+    pub key: &'a ConfigKey,
+    pub author: &'a str,
+    pub revision: &'a str,
+    pub comment: &'a str,
 }
 
 /// A warning if an approval would undo a change of the ordinary content.
-pub(crate) fn outdated_warning(
-    draft: &ConfigEntry,
-    ordinary: Option<&ConfigEntry>,
-) -> Option<String> {
+pub fn outdated_warning(draft: &ConfigEntry, ordinary: Option<&ConfigEntry>) -> Option<String> {
     let change = if ordinary.is_some() { "changed" } else { "been deleted" };
     draft.is_outdated(ordinary)?.then(|| {
         format!(
@@ -92,7 +49,7 @@ pub(crate) fn outdated_warning(
 
 impl ConfigEdit {
     /// What the edit proposes in place of the author's `previous` draft, whose data key stays with its content.
-    pub(crate) fn prepare_proposal(
+    pub fn prepare_proposal(
         &mut self,
         key: &ConfigKey,
         [ordinary, previous]: [Option<&ConfigEntry>; 2],
@@ -106,20 +63,16 @@ impl ConfigEdit {
 }
 
 impl ConfigEditor<'_> {
-    pub(crate) fn viewer(&self) -> DraftViewer<'_> {
-        DraftViewer { name: &self.author.name, rights: self.rights }
-    }
-
     /// Creates or replaces the caller's draft for an entry, and returns it. The condition of `edit` applies
     /// to that draft, and its origin is the base. Without one, the base stays, because the author need not
     /// have merged anything.
-    pub(crate) async fn propose(
+    pub async fn propose(
         &self,
         key: &ConfigKey,
         mut edit: ConfigEdit,
         note: &str,
-    ) -> Result<Arc<ConfigEntry>, ApiError> {
-        self.rights.check_propose(key)?;
+    ) -> Result<ListedDraft, ApiError> {
+        self.configs.check_propose(key)?;
         self.check_condition(key, &edit.expected)?;
         let author = self.user()?;
         if edit.gray.is_some() {
@@ -130,7 +83,7 @@ impl ConfigEditor<'_> {
         record::check_base(edit.origin.as_deref().unwrap_or_default()).map_err(invalid)?;
         settings::require_current(self.node).await?;
         let (ordinary, previous) =
-            (find(self.node, key).ok(), self.viewer().find(self.node, key, author).ok());
+            (find(self.node, key).ok(), self.configs.stored_draft(key, author).ok());
         let entry = edit.prepare_proposal(
             key,
             [ordinary.as_deref(), previous.as_deref()],
@@ -151,8 +104,8 @@ impl ConfigEditor<'_> {
         };
         let conflict = format!("your draft for {key} was created, edited or reviewed meanwhile");
         let put = ConfigCommand::Put { entry: Arc::clone(&draft), expected };
-        self.commit(put, KeptAttributes::default(), &conflict).await?;
-        Ok(draft)
+        self.commit(self.write(put), &conflict).await?;
+        self.configs.listed_draft(&draft).ok_or(REVIEW_DENIED)
     }
 
     fn check_proposed_change(
@@ -163,7 +116,7 @@ impl ConfigEditor<'_> {
     ) -> Result<(), ApiError> {
         let key = ordinary.key();
         // Without the permission to read, the answer must not confirm a guess.
-        let may_read = self.rights.may_read(key);
+        let may_read = self.configs.may_read(key);
         let is_changed = match may_read {
             true => {
                 (ordinary.attributes(), ordinary.tags()) != (proposed.attributes(), proposed.tags())
@@ -187,7 +140,7 @@ impl ConfigEditor<'_> {
     ///
     /// `replaced` is the MD5 of the ordinary content that the reviewer has seen, which is empty for none.
     /// Without it, the entry must still have the draft's base.
-    pub(crate) async fn approve_draft(
+    pub async fn approve_draft(
         &self,
         verdict: &Verdict<'_>,
         replaced: Option<&str>,
@@ -209,26 +162,26 @@ impl ConfigEditor<'_> {
         let change = DraftChange::Approve { review, replaced: current.into(), rule, at_ms };
         self.change_draft(key, verdict.author, ConfigCondition::still(Some(&draft)), change)
             .await?;
-        Ok(Vec::from_iter(warnings::missed_clients(self.node, &published, true)))
+        Ok(Vec::from_iter(self.configs.missed_clients(&published)))
     }
 
     /// Returns a draft to its author.
-    pub(crate) async fn reject_draft(&self, verdict: &Verdict<'_>) -> Result<(), ApiError> {
+    pub async fn reject_draft(&self, verdict: &Verdict<'_>) -> Result<(), ApiError> {
         let (draft, review) = self.begin_review(verdict).await?;
         let expected = ConfigCondition::still(Some(&draft));
         self.change_draft(verdict.key, verdict.author, expected, DraftChange::Reject(review)).await
     }
 
     /// Removes a draft, which must have the revision if one is given. Its author and its reviewers may do that.
-    pub(crate) async fn withdraw_draft(
+    pub async fn withdraw_draft(
         &self,
         key: &ConfigKey,
         author: &str,
         revision: Option<&str>,
     ) -> Result<(), ApiError> {
-        if self.viewer().is(author) {
-            self.rights.check_propose(key)?;
-        } else if !self.rights.may_review(key) {
+        if self.configs.is_author(author) {
+            self.configs.check_propose(key)?;
+        } else if !self.configs.may_review(key) {
             return Err(REVIEW_DENIED);
         }
         let expected = revision.map_or(ConfigCondition::Any, |it| {
@@ -236,7 +189,7 @@ impl ConfigEditor<'_> {
         });
         self.check_condition(key, &expected)?;
         settings::require_current(self.node).await?;
-        self.viewer().find(self.node, key, author)?;
+        self.configs.stored_draft(key, author)?;
         self.change_draft(key, author, expected, DraftChange::Withdraw).await
     }
 
@@ -246,7 +199,7 @@ impl ConfigEditor<'_> {
         verdict: &Verdict<'_>,
     ) -> Result<(Arc<ConfigEntry>, Review), ApiError> {
         let Verdict { key, author, revision, comment } = *verdict;
-        if !self.rights.may_review(key) {
+        if !self.configs.may_review(key) {
             return Err(REVIEW_DENIED);
         } else if self.user()? == author {
             let why =
@@ -256,7 +209,7 @@ impl ConfigEditor<'_> {
         let comment = comment.trim();
         ConfigPart::Comment.check(comment.len()).map_err(|it| invalid(it.to_string()))?;
         settings::require_current(self.node).await?;
-        let entry = self.viewer().find(self.node, key, author)?;
+        let entry = self.configs.stored_draft(key, author)?;
         let why = match entry.draft().map(|it| (it.rejection(), it.revision())) {
             Some((None, current)) if current.eq_ignore_ascii_case(revision) => {
                 return Ok((
@@ -287,14 +240,14 @@ impl ConfigEditor<'_> {
         let change = Box::new(change);
         let command =
             ConfigCommand::Draft { key: key.clone(), author: author.into(), expected, change };
-        match self.commit(command, KeptAttributes::default(), &conflict).await? {
+        match self.commit(self.write(command), &conflict).await? {
             0 => Err(no_such_draft(key, author)),
             _ => Ok(()),
         }
     }
 
     fn user(&self) -> Result<&str, ApiError> {
-        if self.rights.shares_token_name {
+        if self.configs.shares_token_name {
             return Err(AMBIGUOUS);
         }
         Some(self.author.name.as_str()).filter(|it| !["", ANONYMOUS].contains(it)).ok_or(UNNAMED)

@@ -1,62 +1,55 @@
 //! Which entries an export holds, and what it warns of. The command and the console share these rules.
 
+use std::sync::Arc;
+
 use rollcall_base::config_store::archive;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_meta_core::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
+use rollcall_core::limits;
+use rollcall_meta_core::config_store::ConfigEntry;
 
-use super::search::ConfigSearch;
-use crate::auth::config_store_rights::ConfigRights;
-use crate::node::AdminNode;
+use super::ScopedConfigs;
+use super::search::{ConfigSearch, pause};
+use crate::operations::settings::may_be_stale;
 
-/// Selects the readable entries of one namespace, and counts the others that the caller may list.
-#[derive(Default)]
-pub(crate) struct ExportSelection {
-    pub(crate) namespace: String,
+/// The readable entries of one namespace at one moment.
+pub struct ExportSelection {
+    pub namespace: String,
     /// Empty for all groups.
-    pub(crate) group: String,
-    rights: ConfigRights,
-    pub(crate) unreadable: usize,
-    pub(crate) elsewhere: usize,
-    pub(crate) gray: usize,
+    pub group: String,
+    pub entries: Vec<Arc<ConfigEntry>>,
+    pub omitted: ExportOmissions,
+    /// Whether this node may lack the latest changes.
+    pub is_stale: bool,
 }
 
-impl ExportSelection {
-    /// The selection in the parameters `namespace` and `group`.
-    pub(crate) fn from_params(
-        node: &dyn AdminNode,
-        params: &Params,
-        rights: &ConfigRights,
-    ) -> Result<Self, ApiError> {
-        let search = ConfigSearch::from_params(node, params)?;
-        let namespace = Some(search.namespace).filter(|it| !it.is_empty());
-        Ok(Self {
-            namespace: namespace.unwrap_or(DEFAULT_NAMESPACE).to_owned(),
-            group: search.group.to_owned(),
-            rights: rights.clone(),
-            ..Self::default()
-        })
-    }
-
-    /// Whether the export holds an entry. Call it once for each entry and gray version.
-    pub(crate) fn takes(&mut self, entry: &ConfigEntry) -> bool {
+/// Selects by the parameters `namespace` and `group`.
+pub async fn select(configs: &ScopedConfigs, params: &Params) -> Result<ExportSelection, ApiError> {
+    let ConfigSearch { namespace, group, .. } = ConfigSearch::from_params(configs, params)?;
+    let (namespace, is_stale) = (configs.resolve(namespace), may_be_stale(&*configs.node).await);
+    let store = configs.node.configs().clone();
+    let (mut entries, mut omitted) = (Vec::new(), ExportOmissions::default());
+    for (entry, number) in store.iter_with_gray().zip(1_usize..) {
+        if number.is_multiple_of(limits::QUERY_SCAN_ENTRIES_MAX) {
+            pause(&*configs.node).await;
+        }
         let key = entry.key();
-        let is_in_group = self.group.is_empty() || key.group() == self.group;
-        if !is_in_group || entry.draft().is_some() || !self.rights.may_list(key) {
-            return false;
+        if !group.is_empty() && key.group() != group || !configs.may_list(key) {
+            continue;
         }
-        let (is_here, may_read) = (key.namespace() == self.namespace, self.rights.may_read(key));
-        if entry.gray().is_some() {
-            self.gray += usize::from(is_here);
-            return false;
+        match (key.namespace() == namespace, entry.gray()) {
+            (is_here, Some(_)) => omitted.gray += usize::from(is_here),
+            (false, None) => omitted.elsewhere += 1,
+            (true, None) if configs.may_read(key) => entries.push(Arc::clone(entry)),
+            (true, None) => omitted.unreadable += 1,
         }
-        self.elsewhere += usize::from(!is_here);
-        self.unreadable += usize::from(is_here && !may_read);
-        is_here && may_read
     }
+    let (namespace, group) = (namespace.to_owned(), group.to_owned());
+    Ok(ExportSelection { namespace, group, entries, omitted, is_stale })
 }
 
 /// The numbers of entries that an export leaves out.
+#[derive(Default)]
 pub struct ExportOmissions {
     /// Those that the caller may list but not read.
     pub unreadable: usize,

@@ -9,17 +9,16 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::address_list;
 use rollcall_meta_core::config_store::{
-    BETA, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, GrayChange, GrayRule,
-    KeptAttributes, PERCENTAGE, Percent, VersionQuery, VersionSummary,
+    BETA, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, GrayChange, GrayRule, PERCENTAGE,
+    Percent, VersionQuery, VersionSummary,
 };
 use rollcall_protocol::model::listeners::GrayListeners;
 use rollcall_protocol::model::names::Name;
 
-use super::{CHANGED, ConfigEditor, condition, find, find_version, invalid};
-use crate::node::AdminNode;
-use crate::operations::config_checks::warnings;
+use super::{
+    CHANGED, ConfigEditor, ConfigNode, ScopedConfigs, condition, find, find_version, invalid, read,
+};
 use crate::operations::settings;
-use crate::queries::survey::listeners::cluster_listeners;
 
 /// How the error for a gray version that does not exist begins.
 pub const NO_SUCH_GRAY: &str = "no gray version";
@@ -30,7 +29,7 @@ pub const REPOLL_WAIT: Duration = Duration::from_millis(500);
 const NAMED_ADDRESSES_MAX: usize = 5;
 
 /// What a promotion may replace.
-pub(crate) enum Replaces {
+pub enum Replaces {
     /// The ordinary content that the gray version is based on.
     Unchanged,
     /// The ordinary version that meets this condition.
@@ -50,11 +49,16 @@ enum PromotionRisk {
     Outdated,
 }
 
-/// Asks all nodes for the listeners of an entry. It checks no permission.
-pub(crate) async fn status_of(node: &dyn AdminNode, key: &ConfigKey) -> GrayStatus {
-    let found = cluster_listeners(node, key).await;
+/// Asks all nodes for the listeners of an entry, which must have a version.
+pub async fn status_of(configs: &ScopedConfigs, key: &ConfigKey) -> Result<GrayStatus, ApiError> {
+    let node = &*configs.node;
+    configs.check_list(key)?;
+    if read(node, |it| it.versions(key).next().cloned())?.is_none() {
+        find(node, key)?;
+    }
+    let found = configs.listeners(key).await?;
     let (counted, is_complete) = (&found.list.gray, found.unanswered.is_empty());
-    let store = node.meta().configs().clone();
+    let store = node.configs().clone();
     let summary = |gray: &ConfigEntry, rule: &GrayRule, outdated: Option<String>| {
         let listeners = counted.counts.get(rule.name()).copied().unwrap_or_default();
         let unmatched = unmatched_warning(rule, listeners, counted).filter(|_| is_complete);
@@ -69,14 +73,14 @@ pub(crate) async fn status_of(node: &dyn AdminNode, key: &ConfigKey) -> GrayStat
     };
     let mut versions = Vec::new();
     for gray in store.gray_versions(key) {
-        let outdated = outdated_warning(node, gray, store.get(key).map(Arc::as_ref)).await;
+        let outdated = outdated_warning(configs, gray, store.get(key).map(Arc::as_ref)).await;
         versions.extend(gray.gray().map(|rule| summary(gray, rule, outdated)));
     }
-    GrayStatus {
+    Ok(GrayStatus {
         versions,
         ordinary_listeners: found.list.count.saturating_sub(counted.counts.values().sum()),
         unanswered: found.unanswered,
-    }
+    })
 }
 
 fn unmatched_warning(rule: &GrayRule, listeners: usize, counted: &GrayListeners) -> Option<String> {
@@ -103,7 +107,7 @@ fn unmatched_warning(rule: &GrayRule, listeners: usize, counted: &GrayListeners)
 }
 
 impl PromotionRisk {
-    async fn of(node: &dyn AdminNode, gray: &ConfigEntry, ordinary: Option<&ConfigEntry>) -> Self {
+    async fn of(node: &dyn ConfigNode, gray: &ConfigEntry, ordinary: Option<&ConfigEntry>) -> Self {
         if let Some(is_outdated) = gray.is_outdated(ordinary) {
             return if is_outdated { Self::Outdated } else { Self::Safe };
         }
@@ -149,16 +153,16 @@ impl PromotionRisk {
 }
 
 /// A warning if a promotion would or might undo a change of the ordinary version.
-pub(crate) async fn outdated_warning(
-    node: &dyn AdminNode,
+pub async fn outdated_warning(
+    configs: &ScopedConfigs,
     gray: &ConfigEntry,
     ordinary: Option<&ConfigEntry>,
 ) -> Option<String> {
-    PromotionRisk::of(node, gray, ordinary).await.warning(gray.gray_name(), ordinary)
+    PromotionRisk::of(&*configs.node, gray, ordinary).await.warning(gray.gray_name(), ordinary)
 }
 
 /// The name in the parameter `gray`, if there is one.
-pub(crate) fn name_in(params: &Params) -> Result<Option<Name>, ApiError> {
+pub fn name_in(params: &Params) -> Result<Option<Name>, ApiError> {
     let name = params.raw("gray").map(GrayRule::name_of).transpose();
     name.map_err(|error| ApiError::Parameter {
         name: "gray",
@@ -167,7 +171,7 @@ pub(crate) fn name_in(params: &Params) -> Result<Option<Name>, ApiError> {
 }
 
 /// The name in the required parameter `gray`.
-pub(crate) fn required_name_in(params: &Params) -> Result<Name, ApiError> {
+pub fn required_name_in(params: &Params) -> Result<Name, ApiError> {
     name_in(params)?.ok_or_else(|| ApiError::missing("gray"))
 }
 
@@ -178,7 +182,7 @@ pub(super) fn no_such_gray(key: &ConfigKey, name: &str) -> ApiError {
 
 impl Replaces {
     /// The condition in the parameters `replacesMd5`, which is empty for no entry, and `force`.
-    pub(crate) fn from_params(params: &Params) -> Result<Self, ApiError> {
+    pub fn from_params(params: &Params) -> Result<Self, ApiError> {
         Ok(match params.raw("replacesMd5") {
             Some("") => Self::Only(ConfigCondition::Absent),
             Some(md5) => Self::Only(condition(Some(md5), false)?),
@@ -190,13 +194,13 @@ impl Replaces {
 
 impl ConfigEditor<'_> {
     /// Removes a gray version, which must have the MD5 if one is given.
-    pub(crate) async fn stop_gray(
+    pub async fn stop_gray(
         &self,
         key: &ConfigKey,
         name: &str,
         md5: Option<&str>,
     ) -> Result<(), ApiError> {
-        self.rights.check_write(key)?;
+        self.configs.check_write(key)?;
         self.check_condition(key, &condition(md5, false)?)?;
         match self.change_gray(key, name, md5, GrayChange::Stop).await? {
             0 => Err(no_such_gray(key, name)),
@@ -205,12 +209,8 @@ impl ConfigEditor<'_> {
     }
 
     /// Adds addresses to the beta, and returns whether any was new.
-    pub(crate) async fn widen_beta(
-        &self,
-        key: &ConfigKey,
-        addresses: &str,
-    ) -> Result<bool, ApiError> {
-        self.rights.check_write(key)?;
+    pub async fn widen_beta(&self, key: &ConfigKey, addresses: &str) -> Result<bool, ApiError> {
+        self.configs.check_write(key)?;
         let addresses = address_list(addresses).map_err(invalid)?.into();
         let changed = self.change_gray(key, BETA, None, GrayChange::Widen { addresses }).await?;
         if changed == 0 {
@@ -220,12 +220,8 @@ impl ConfigEditor<'_> {
     }
 
     /// Raises the percentage of a gray release, and returns whether it was lower.
-    pub(crate) async fn raise_percent(
-        &self,
-        key: &ConfigKey,
-        percent: Percent,
-    ) -> Result<bool, ApiError> {
-        self.rights.check_write(key)?;
+    pub async fn raise_percent(&self, key: &ConfigKey, percent: Percent) -> Result<bool, ApiError> {
+        self.configs.check_write(key)?;
         let changed = self.change_gray(key, PERCENTAGE, None, GrayChange::Raise(percent)).await?;
         if changed == 0 {
             find_version(self.node, key, PERCENTAGE)?;
@@ -235,14 +231,14 @@ impl ConfigEditor<'_> {
 
     /// Makes the content of a gray version the ordinary content, and removes the gray version, in one write.
     /// Returns the warnings.
-    pub(crate) async fn promote_gray(
+    pub async fn promote_gray(
         &self,
         key: &ConfigKey,
         name: &str,
         md5: Option<&str>,
         replaces: Replaces,
     ) -> Result<Vec<String>, ApiError> {
-        self.rights.check_write(key)?;
+        self.configs.check_write(key)?;
         self.check_condition(key, &condition(md5, false)?)?;
         if let Replaces::Only(replaced) = &replaces {
             self.check_condition(key, replaced)?;
@@ -263,8 +259,7 @@ impl ConfigEditor<'_> {
         };
         let change = GrayChange::Promote { replaced, at_ms: self.node.wall_ms() };
         self.change_gray(key, name, md5.or(Some(gray.md5())), change).await?;
-        let missed =
-            warnings::missed_clients(self.node, &gray.promoted(None, 0), self.rights.may_read(key));
+        let missed = self.configs.missed_clients(&gray.promoted(None, 0));
         Ok(doubt.into_iter().chain(missed).collect())
     }
 
@@ -278,6 +273,6 @@ impl ConfigEditor<'_> {
         let conflict = format!("config entry {key} or its gray version {name} {CHANGED}");
         let expected = condition(md5, false)?;
         let command = ConfigCommand::Gray { key: key.clone(), name: name.into(), expected, change };
-        self.commit(command, KeptAttributes::default(), &conflict).await
+        self.commit(self.write(command), &conflict).await
     }
 }

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-pub(crate) use rollcall_base::config_store::kind::KINDS;
-use rollcall_base::config_store::kind::inferred_kind;
+pub(crate) use rollcall_base::config_store::kind::inferred_kind;
 use rollcall_meta_core::config_store::{
     Approval, ConfigAttributes, ConfigEntry, ConfigKey, GrayRule, Percent, Review,
 };
@@ -218,10 +217,7 @@ pub fn gray_rule(
 }
 
 /// The entries of all records. The error names the first invalid record by its position.
-pub(crate) fn to_entries(
-    records: &[ConfigRecord],
-    now_ms: u64,
-) -> Result<Vec<Arc<ConfigEntry>>, String> {
+pub fn to_entries(records: &[ConfigRecord], now_ms: u64) -> Result<Vec<Arc<ConfigEntry>>, String> {
     let entries = records.iter().zip(1_usize..).map(|(record, number)| {
         let entry = record.to_entry(now_ms).map(Arc::new);
         entry.map_err(|why| format!("config entry number {number}: {why}"))

@@ -1,83 +1,121 @@
-//! Deletes several entries, each only if it is still as a preview has shown it.
+//! Deletes several entries at once: those of a preview, or what a namespace leaves behind.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use rollcall_base::http::reply::ApiError;
-use rollcall_meta_core::MetaRefusal;
 use rollcall_meta_core::config_store::{
-    ConfigCommand, ConfigCondition, ConfigKey, ConfigRefusal, ConfigStore, ConfigWrite,
+    ConfigCommand, ConfigCondition, ConfigKey, ConfigRefusal, ConfigStore, DraftChange, GrayRule,
 };
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
-use super::{ConfigEditor, rollback};
-use crate::auth::config_store_rights::ConfigRights;
-use crate::node::split_refusal;
+use super::editor::{WriteError, removal};
+use super::{ConfigEditor, ScopedConfigs, rollback};
 use crate::operations::settings;
 
 /// What has happened to the entries of a request.
 #[derive(Default)]
-pub(crate) struct RemovalReport {
-    pub(crate) deleted: Vec<ConfigKey>,
+pub struct RemovalReport {
+    pub deleted: Vec<ConfigKey>,
     /// Those that someone has changed or deleted since the preview.
-    pub(crate) changed: Vec<ConfigKey>,
+    pub changed: Vec<ConfigKey>,
     /// Those whose deletion is refused or not confirmed.
-    pub(crate) failed: Vec<(ConfigKey, String)>,
+    pub failed: Vec<(ConfigKey, String)>,
 }
 
-/// Covers all versions of an entry. It detects changes, and grants nothing.
-pub(crate) fn checksum(store: &ConfigStore, rights: &ConfigRights, key: &ConfigKey) -> String {
+/// What deleting an entry would remove.
+pub struct RemovalPreview {
+    /// Covers all versions of the entry. It detects changes, and grants nothing.
+    pub checksum: String,
+    pub gray: Vec<GrayRule>,
+}
+
+/// The preview for an entry that the caller may write, or `None` if it has no version.
+pub fn preview(
+    configs: &ScopedConfigs,
+    key: &ConfigKey,
+) -> Result<Option<RemovalPreview>, ApiError> {
+    configs.check_write(key)?;
+    let store = configs.node.configs();
+    let gray = store.gray_versions(key).filter_map(|it| it.gray().cloned()).collect();
+    Ok(checksum(&store, configs, key).map(|checksum| RemovalPreview { checksum, gray }))
+}
+
+fn checksum(store: &ConfigStore, rights: &ScopedConfigs, key: &ConfigKey) -> Option<String> {
+    store.versions(key).next()?;
     let mut hasher = DefaultHasher::new();
     for version in store.versions(key) {
         // A short content can be found from a checksum of it.
         let value = rights.may_read(key).then(|| (version.md5(), rollback::checksum(version)));
         (version.gray_name(), version.modified_ms(), value).hash(&mut hasher);
     }
-    format!("{:016x}", hasher.finish())
+    Some(format!("{:016x}", hasher.finish()))
 }
 
 impl ConfigEditor<'_> {
-    /// Deletes each entry that has its [`checksum`], with its gray versions. After an error, none is deleted.
-    pub(crate) async fn remove_reviewed(
+    /// Deletes each entry that has the checksum of its [`preview`], with its gray versions. After an error, none is deleted.
+    pub async fn remove_reviewed(
         &self,
         reviewed: BTreeMap<ConfigKey, &str>,
     ) -> Result<RemovalReport, ApiError> {
-        reviewed.keys().try_for_each(|key| self.rights.check_write(key))?;
+        reviewed.keys().try_for_each(|key| self.configs.check_write(key))?;
         settings::require_current(self.node).await?;
-        let store = self.node.meta().configs().clone();
+        let store = self.node.configs().clone();
         let (mut report, mut queued) = (RemovalReport::default(), Vec::new());
         for (key, seen) in reviewed {
-            match command(&store, &key).filter(|_| checksum(&store, self.rights, &key) == seen) {
-                Some(command) => {
-                    let write = ConfigWrite::new(command, self.author.clone(), self.node.wall_ms());
-                    queued.push((key, self.node.write_config(write)));
-                }
-                None => report.changed.push(key),
+            if checksum(&store, self.configs, &key).as_deref() == Some(seen) {
+                let expected = ConfigCondition::still(store.get(&key).map(|it| &**it));
+                queued.push((self.queue(self.write(removal(&store, &key, expected))), key));
+            } else {
+                report.changed.push(key);
             }
         }
-        for (key, pending) in queued {
-            match split_refusal(pending.await) {
-                Ok(Ok(outcome)) if outcome.applied.changed_configs() > 0 => {
-                    report.deleted.push(key)
+        for (pending, key) in queued {
+            match pending.await {
+                Ok(1..) => report.deleted.push(key),
+                Ok(0) | Err(WriteError::Refused(ConfigRefusal::Conflict)) => {
+                    report.changed.push(key)
                 }
-                Ok(Ok(_) | Err(MetaRefusal::Config(ConfigRefusal::Conflict))) => {
-                    report.changed.push(key);
-                }
-                Ok(Err(refusal)) => report.failed.push((key, refusal.to_string())),
-                Err(error) => report.failed.push((key, error.to_string())),
+                Err(error) => report.failed.push((key, ApiError::from(error).to_string())),
             }
         }
         Ok(report)
     }
+
+    /// Removes what the list of namespaces would not show of one that is about to be removed.
+    pub(crate) async fn remove_leftovers(&self, namespace: &str) -> Result<(), Refusal> {
+        let commands = unlisted_leftovers(&self.node.configs(), namespace);
+        if !commands.is_empty() && !self.configs.may_change_namespaces() {
+            let message = format!(
+                "permission denied: removing the namespace {namespace} removes its drafts and gray versions, which needs the role administer"
+            );
+            return Err(Refusal::new(RefusalKind::Denied, message));
+        }
+        for command in commands {
+            self.queue(self.write(command)).await?;
+        }
+        Ok(())
+    }
 }
 
-/// The command that deletes an entry unless its content changes first.
-fn command(store: &ConfigStore, key: &ConfigKey) -> Option<ConfigCommand> {
-    let ordinary = store.get(key).map(|it| &**it);
-    Some(match store.gray_versions(key).next() {
-        Some(_) => ConfigCommand::RemoveWithGray {
-            key: key.clone(),
-            expected: ConfigCondition::still(ordinary),
-        },
-        None => ConfigCommand::RemoveIf { key: key.clone(), md5: ordinary?.md5().into() },
-    })
+/// The commands that remove the drafts of a namespace, and its gray versions that belong to no entry.
+fn unlisted_leftovers(store: &ConfigStore, namespace: &str) -> Vec<ConfigCommand> {
+    let drafts = store.iter_drafts().filter(|it| it.key().namespace() == namespace);
+    let withdrawals = drafts.filter_map(|entry| {
+        Some(ConfigCommand::Draft {
+            key: entry.key().clone(),
+            author: entry.draft()?.author().into(),
+            expected: ConfigCondition::Any,
+            change: Box::new(DraftChange::Withdraw),
+        })
+    });
+    let gray = store.iter_gray().map(|it| it.key());
+    let mut keys: Vec<_> =
+        gray.filter(|key| key.namespace() == namespace && store.get(key).is_none()).collect();
+    keys.dedup();
+    let removals = keys.into_iter().map(|key| ConfigCommand::RemoveWithGray {
+        key: key.clone(),
+        expected: ConfigCondition::still(None),
+    });
+    withdrawals.chain(removals).collect()
 }

@@ -11,14 +11,13 @@ use rollcall_meta_core::config_store::{
 };
 
 use super::versions::{self, LoadedVersion};
-use super::{ConfigEditor, condition, find_version};
-use crate::auth::config_store_rights::ConfigRights;
-use crate::node::{AdminNode, LargeResponsePermit};
+use super::{ConfigEditor, ScopedConfigs, condition, find_version};
+use crate::node::LargeResponsePermit;
 use crate::operations::settings;
 
 /// A request to roll an entry back.
-pub(crate) struct Rollback {
-    pub(crate) key: ConfigKey,
+pub struct Rollback {
+    pub key: ConfigKey,
     /// `None` undoes the last change.
     id: Option<u64>,
     wants_before: bool,
@@ -28,23 +27,20 @@ pub(crate) struct Rollback {
 }
 
 /// The state that a rollback restores.
-pub(crate) struct RollbackTarget {
-    pub(crate) id: u64,
+pub struct RollbackTarget {
+    pub id: u64,
     /// It is what that version replaced, not what it wrote.
-    pub(crate) is_before: bool,
-    pub(crate) entry: Arc<ConfigEntry>,
+    pub is_before: bool,
+    pub entry: Arc<ConfigEntry>,
     _permit: Option<LargeResponsePermit>,
 }
 
 impl Rollback {
     /// The request in the parameters of a key, `version`, `before`, `ifMd5`, `ifAbsent` and `reviewed`.
-    pub(crate) async fn from_params(
-        node: &dyn AdminNode,
-        params: &Params,
-    ) -> Result<Self, ApiError> {
+    pub async fn from_params(configs: &ScopedConfigs, params: &Params) -> Result<Self, ApiError> {
         let if_absent = params.boolean("ifAbsent")?.unwrap_or_default();
         Ok(Self {
-            key: versions::key_in(node, params).await?,
+            key: versions::key_in(configs, params).await?,
             id: versions::id_in(params, "version")?,
             wants_before: params.boolean("before")?.unwrap_or_default(),
             expected: condition(params.raw("ifMd5"), if_absent)?,
@@ -52,13 +48,8 @@ impl Rollback {
         })
     }
 
-    pub(crate) async fn target(
-        &self,
-        node: &dyn AdminNode,
-        rights: &ConfigRights,
-    ) -> Result<RollbackTarget, ApiError> {
-        let LoadedVersion { version, permit } =
-            versions::load(node, rights, &self.key, self.id).await?;
+    pub async fn target(&self, configs: &ScopedConfigs) -> Result<RollbackTarget, ApiError> {
+        let LoadedVersion { version, permit } = versions::load(configs, &self.key, self.id).await?;
         let is_before = self.wants_before || self.id.is_none() || version.after.is_none();
         let (id, key) = (version.id, &self.key);
         let why = match version.gray_name() {
@@ -75,16 +66,16 @@ impl Rollback {
     }
 
     /// Returns what was restored, and whether that changed the entry.
-    pub(crate) async fn perform(
+    pub async fn perform(
         &self,
         editor: &ConfigEditor<'_>,
     ) -> Result<(RollbackTarget, bool), ApiError> {
         let (node, key) = (editor.node, &self.key);
-        editor.rights.check_write(key)?;
-        editor.rights.check_read(key)?;
+        editor.configs.check_write(key)?;
+        editor.configs.check_read(key)?;
         settings::require_current(node).await?;
-        let versions: Vec<_> = node.meta().configs().versions(key).cloned().collect();
-        let target = self.target(node, editor.rights).await?;
+        let versions: Vec<_> = node.configs().versions(key).cloned().collect();
+        let target = self.target(editor.configs).await?;
         let gray_name = target.entry.gray_name();
         let current = versions.into_iter().find(|it| it.gray_name() == gray_name);
         let expected = ConfigCondition::still(current.as_deref());
@@ -107,14 +98,14 @@ impl Rollback {
         // Neither an attribute nor the rule of a gray version may replace a simultaneous change.
         let seen = current.filter(|_| !kept.keeps_all() || !gray_name.is_empty());
         let put = ConfigCommand::Put { entry, expected };
-        let write = ConfigWrite::new(put, editor.author.clone(), node.wall_ms()).keeping(kept);
-        let changed = editor.commit_write(ConfigWrite { seen, ..write }, &why).await?;
+        let write = editor.write(put).keeping(kept);
+        let changed = editor.commit(ConfigWrite { seen, ..write }, &why).await?;
         Ok((target, changed > 0))
     }
 }
 
 /// Covers what a confirmation shows of an entry besides its content.
-pub(crate) fn checksum(entry: &ConfigEntry) -> String {
+pub fn checksum(entry: &ConfigEntry) -> String {
     let mut hasher = DefaultHasher::new();
     let rule = entry.gray().map(GrayRule::expression);
     (entry.kind(), entry.app(), entry.description(), entry.tags(), entry.data_key(), rule)

@@ -11,38 +11,37 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, ConfigStore};
-use rollcall_meta_core::namespaces;
 
-use crate::auth::config_store_rights::ConfigRights;
+use super::{ListedEntry, ScopedConfigs};
 use crate::node::{AdminNode, NodePhase};
 use text::SoughtText;
 
-pub(crate) use text::Excerpt;
+pub use text::Excerpt;
 
 /// What examining the names of an entry costs, in bytes of content.
 const ENTRY_COST_BYTES: usize = 256;
 
 /// The filters of a search. An empty one matches every entry.
-pub(crate) struct ConfigSearch<'a> {
-    pub(crate) namespace: &'a str,
-    pub(crate) group: &'a str,
+pub struct ConfigSearch<'a> {
+    pub namespace: &'a str,
+    pub group: &'a str,
     /// A part of the dataId, in any case.
-    pub(crate) named: &'a str,
+    pub named: &'a str,
     lowercase_named: String,
     /// A text in any version of the entry. Only [`Self::run`] applies it.
-    pub(crate) content: &'a str,
+    pub content: &'a str,
     /// The last entry of the previous page.
-    pub(crate) after: Option<ConfigKey>,
+    pub after: Option<ConfigKey>,
 }
 
 /// A page of results.
 #[derive(Default)]
-pub(crate) struct FoundConfigs {
-    pub(crate) entries: Vec<Arc<ConfigEntry>>,
+pub struct FoundConfigs {
+    pub entries: Vec<ListedEntry>,
     /// The matches of a search for content.
-    pub(crate) excerpts: BTreeMap<ConfigKey, Excerpt>,
+    pub excerpts: BTreeMap<ConfigKey, Excerpt>,
     /// The parameter `after` of the next page, if there is one.
-    pub(crate) next: Option<String>,
+    pub next: Option<String>,
 }
 
 /// Lets other tasks run after each slice of a search.
@@ -53,7 +52,7 @@ struct SearchPace<'a> {
 
 impl<'a> ConfigSearch<'a> {
     /// The search in the parameters `namespace`, `group`, `named` and `after`.
-    pub(crate) fn from_params(node: &dyn AdminNode, params: &'a Params) -> Result<Self, ApiError> {
+    pub fn from_params(configs: &ScopedConfigs, params: &'a Params) -> Result<Self, ApiError> {
         let filter = |name| params.raw(name).unwrap_or_default().trim();
         let after = params.value("after").map(|text| {
             parse_key(text).ok_or_else(|| ApiError::Parameter {
@@ -64,7 +63,7 @@ impl<'a> ConfigSearch<'a> {
         Ok(Self {
             namespace: match filter("namespace") {
                 "" => "",
-                given => namespaces::resolve(node.meta().configs(), given),
+                given => configs.resolve(given),
             },
             group: filter("group"),
             named: filter("named"),
@@ -75,7 +74,7 @@ impl<'a> ConfigSearch<'a> {
     }
 
     /// Adds the filter in the parameter `containing`.
-    pub(crate) fn with_content(self, params: &'a Params) -> Result<Self, ApiError> {
+    pub fn with_content(self, params: &'a Params) -> Result<Self, ApiError> {
         match params.raw("containing").unwrap_or_default().trim() {
             content if content.len() <= limits::NAME_BYTES_MAX => Ok(Self { content, ..self }),
             _ => Err(ApiError::Parameter { name: "containing", why: "is too long".to_owned() }),
@@ -91,13 +90,9 @@ impl<'a> ConfigSearch<'a> {
 
     /// The first `limit` matches that the caller may list. A gray version stands for an entry that
     /// has no ordinary one. Content is searched only where the caller may read it.
-    pub(crate) async fn run(
-        &self,
-        node: &dyn AdminNode,
-        rights: &ConfigRights,
-        limit: usize,
-    ) -> FoundConfigs {
-        let store = node.meta().configs().clone();
+    pub async fn run(&self, configs: &ScopedConfigs, limit: usize) -> FoundConfigs {
+        let node = &*configs.node;
+        let store = node.configs().clone();
         let candidates: Box<dyn Iterator<Item = &Arc<ConfigEntry>>> = match &self.after {
             Some(after) => Box::new(store.iter_after(after)),
             None if self.namespace.is_empty() => Box::new(store.iter()),
@@ -110,12 +105,12 @@ impl<'a> ConfigSearch<'a> {
         for entry in candidates {
             pace.on_examined(ENTRY_COST_BYTES).await;
             let key = entry.key();
-            if !self.matches(key) || !rights.may_list(key) {
+            if !self.matches(key) || !configs.may_list(key) {
                 continue;
             }
             let mut excerpt = None;
             if let Some(text) = &text {
-                if rights.may_read(key) {
+                if configs.may_read(key) {
                     excerpt = pace.find(text, &store, key).await;
                 }
                 if excerpt.is_none() {
@@ -127,7 +122,7 @@ impl<'a> ConfigSearch<'a> {
                 break;
             }
             found.excerpts.extend(excerpt.map(|it| (key.clone(), it)));
-            found.entries.push(Arc::clone(entry));
+            found.entries.push(ListedEntry::new(entry, configs));
         }
         found
     }
@@ -160,14 +155,14 @@ impl SearchPace<'_> {
 }
 
 /// Parses `NAMESPACE/GROUP/DATA_ID`.
-pub(crate) fn parse_key(text: &str) -> Option<ConfigKey> {
+pub fn parse_key(text: &str) -> Option<ConfigKey> {
     let mut parts = text.splitn(3, '/');
     let [namespace, group, data_id] = [(); 3].map(|()| parts.next().unwrap_or_default());
     ConfigKey::new(namespace, group, data_id).ok()
 }
 
 /// Lets other tasks run. A yield waits for the node's main loop, which a starting node does not run.
-async fn pause(node: &dyn AdminNode) {
+pub(super) async fn pause(node: &dyn AdminNode) {
     if node.facts().phase == NodePhase::Starting {
         rt::sleep(Duration::from_millis(1)).await;
     } else {

@@ -9,66 +9,64 @@ use rollcall_meta_core::config_store::{
 };
 
 use super::search::ConfigSearch;
-use super::{NO_SUCH_VERSION, literal_key_in, wait_for_permit};
-use crate::auth::config_store_rights::{ConfigRights, READ_DENIED};
-use crate::node::{AdminNode, LargeResponsePermit};
+use super::{NO_SUCH_VERSION, READ_DENIED, ScopedConfigs, literal_key_in, wait_for_permit};
+use crate::node::LargeResponsePermit;
 
 /// Selects versions.
-pub(crate) struct VersionSearch<'a> {
+pub struct VersionSearch<'a> {
     /// `None` selects all entries that match `names`.
-    pub(crate) key: Option<ConfigKey>,
-    pub(crate) names: ConfigSearch<'a>,
-    pub(crate) only_deletions: bool,
-    pub(crate) below: Option<u64>,
+    pub key: Option<ConfigKey>,
+    pub names: ConfigSearch<'a>,
+    pub only_deletions: bool,
+    pub below: Option<u64>,
 }
 
 /// A page of versions, newest first.
 #[derive(Default)]
-pub(crate) struct FoundVersions {
-    pub(crate) versions: Vec<VersionSummary>,
+pub struct FoundVersions {
+    pub versions: Vec<VersionSummary>,
     /// The parameter `below` of the next page, if there may be one.
-    pub(crate) next: Option<u64>,
+    pub next: Option<u64>,
 }
 
 /// A version with its contents.
-pub(crate) struct LoadedVersion {
-    pub(crate) version: ConfigVersion,
+pub struct LoadedVersion {
+    pub version: ConfigVersion,
     /// Held while a large version is in memory.
     pub(super) permit: Option<LargeResponsePermit>,
 }
 
 impl<'a> VersionSearch<'a> {
     /// The search in the parameters `namespace`, `group`, `dataId`, `named`, `deleted` and `below`.
-    pub(crate) async fn from_params(
-        node: &dyn AdminNode,
+    pub async fn from_params(
+        configs: &ScopedConfigs,
         params: &'a Params,
     ) -> Result<Self, ApiError> {
         let key = match params.raw("dataId").filter(|it| !it.is_empty()) {
-            Some(_) => Some(key_in(node, params).await?),
+            Some(_) => Some(key_in(configs, params).await?),
             None => None,
         };
         Ok(Self {
             key,
-            names: ConfigSearch::from_params(node, params)?,
+            names: ConfigSearch::from_params(configs, params)?,
             only_deletions: params.boolean("deleted")?.unwrap_or_default(),
             below: params.value("below").map_or(Ok(None), |_| id_in(params, "below"))?,
         })
     }
 
     /// Refuses a caller who could see none of the results.
-    pub(crate) fn check(&self, rights: &ConfigRights) -> Result<(), ApiError> {
+    pub fn check(&self, configs: &ScopedConfigs) -> Result<(), ApiError> {
         match &self.key {
-            Some(key) => rights.check_read(key),
-            None if rights.has_any(Permission::ReadConfig) => Ok(()),
+            Some(key) => configs.check_read(key),
+            None if configs.has_any(Permission::ReadConfig) => Ok(()),
             None => Err(READ_DENIED),
         }
     }
 
     /// Up to `limit` matches. The page ends early if few versions match.
-    pub(crate) async fn run(
+    pub async fn run(
         &self,
-        node: &dyn AdminNode,
-        rights: &ConfigRights,
+        configs: &ScopedConfigs,
         limit: usize,
     ) -> Result<FoundVersions, ApiError> {
         let (mut versions, mut below, mut size) = (Vec::new(), self.below, limit + 1);
@@ -78,16 +76,16 @@ impl<'a> VersionSearch<'a> {
                 key: self.key.clone(),
                 below,
                 limit: size,
-                includes_former: rights.may_read_all(),
+                includes_former: configs.may_read_all(),
                 ..VersionQuery::default()
             };
-            let page = node.config_versions(query).await?.versions;
+            let page = configs.node.config_versions(query).await?.versions;
             let is_last = page.len() < size;
             for version in page {
                 let is_match = (self.key.is_some() || self.names.matches(&version.key))
                     && (!self.only_deletions
                         || version.after.is_none() && version.gray_name.is_empty())
-                    && rights.may_read(&version.key);
+                    && configs.may_read(&version.key);
                 if is_match && versions.len() == limit {
                     return Ok(FoundVersions { versions, next: below });
                 }
@@ -103,19 +101,17 @@ impl<'a> VersionSearch<'a> {
     }
 }
 
-/// Like [`super::key_in`], but an entry that was deleted from an alias of the default namespace keeps its history.
-pub(crate) async fn key_in(node: &dyn AdminNode, params: &Params) -> Result<ConfigKey, ApiError> {
-    let (literal, resolved) = (literal_key_in(params)?, super::key_in(node, params)?);
-    let has_own_history = literal != resolved
-        && !newest(node, &ConfigRights::default(), &literal, u64::MAX, false)
-            .await?
-            .versions
-            .is_empty();
+/// Like [`ScopedConfigs::key_in`], but an entry that was deleted from an alias of the default namespace keeps its history.
+pub async fn key_in(configs: &ScopedConfigs, params: &Params) -> Result<ConfigKey, ApiError> {
+    let (literal, resolved) = (literal_key_in(params)?, configs.key_in(params)?);
+    let query = VersionQuery { key: Some(literal.clone()), limit: 1, ..VersionQuery::default() };
+    let has_own_history =
+        literal != resolved && !configs.node.config_versions(query).await?.versions.is_empty();
     Ok(if has_own_history { literal } else { resolved })
 }
 
 /// What a version did to its entry.
-pub(crate) fn action(version: &VersionSummary) -> &'static str {
+pub fn action(version: &VersionSummary) -> &'static str {
     match (&version.before, &version.after) {
         (_, None) if version.gray_name.is_empty() => "delete",
         (_, None) => "stop",
@@ -125,24 +121,35 @@ pub(crate) fn action(version: &VersionSummary) -> &'static str {
 }
 
 /// The version number in a parameter. An empty one is an error, so that it cannot select another version.
-pub(crate) fn id_in(params: &Params, name: &'static str) -> Result<Option<u64>, ApiError> {
+pub fn id_in(params: &Params, name: &'static str) -> Result<Option<u64>, ApiError> {
     let id = params.raw(name).map(str::parse).transpose();
     id.map_err(|_| ApiError::Parameter { name, why: "must be the number of a version".to_owned() })
 }
 
+/// The newest versions of an entry.
+pub async fn latest(
+    configs: &ScopedConfigs,
+    key: &ConfigKey,
+    limit: usize,
+) -> Result<VersionPage, ApiError> {
+    configs.check_read(key)?;
+    let (key, includes_former) = (Some(key.clone()), configs.may_read_all());
+    let query = VersionQuery { key, limit, includes_former, ..VersionQuery::default() };
+    Ok(configs.node.config_versions(query).await?)
+}
+
 /// The id of the latest change that this node has applied to any entry.
-pub(crate) fn last_id(node: &dyn AdminNode) -> u64 {
-    node.meta().configs().cursor().map_or(0, |it| it.last_id)
+pub fn last_id(configs: &ScopedConfigs) -> u64 {
+    configs.node.configs().cursor().map_or(0, |it| it.last_id)
 }
 
 /// The version of an entry with this id, or else the last one that this node has applied.
-pub(crate) async fn load(
-    node: &dyn AdminNode,
-    rights: &ConfigRights,
+pub async fn load(
+    configs: &ScopedConfigs,
     key: &ConfigKey,
     id: Option<u64>,
 ) -> Result<LoadedVersion, ApiError> {
-    rights.check_read(key)?;
+    configs.check_read(key)?;
     let missing = || {
         let number = id.map(|id| format!(" {id}")).unwrap_or_default();
         let why = format!(
@@ -150,27 +157,28 @@ pub(crate) async fn load(
         );
         ApiError::NoSuchItem { why }
     };
-    let end = last_id(node);
+    let end = last_id(configs);
     let summary = match id {
         Some(id) => {
-            newest(node, rights, key, id, false).await?.versions.into_iter().find(|it| it.id == id)
+            newest(configs, key, id, false).await?.versions.into_iter().find(|it| it.id == id)
         }
-        None => last_change(node, rights, key).await?,
+        None => last_change(configs, key).await?,
     };
     let summary = summary.ok_or_else(missing)?;
     let sides = summary.before.iter().chain(&summary.after);
     let mut permit = None;
     if sides.map(|it| it.bytes).sum::<usize>() > limits::CONFIG_LARGE_VERSION_BYTES {
-        let taken = wait_for_permit(|| node.large_response_permit()).await;
+        let taken = wait_for_permit(|| configs.node.large_response_permit()).await;
         let why = "another large response is in progress; retry".to_owned();
         permit = Some(taken.ok_or(ApiError::Unavailable { why })?);
     }
-    let version = node.config_version(summary.id).await?;
+    let version = configs.node.config_version(summary.id).await?;
     let version = version.filter(|it| it.key == *key).ok_or_else(missing)?;
     // Among the versions that it has deleted, a node does not notice those that it has missed.
-    let current = node.meta().configs().find((key, version.gray_name())).map(|it| it.modified_ms());
+    let current =
+        configs.node.configs().find((key, version.gray_name())).map(|it| it.modified_ms());
     if id.is_none()
-        && last_id(node) == end
+        && last_id(configs) == end
         && current != version.after.as_ref().map(|it| it.modified_ms())
     {
         return Err(may_lack_last(key));
@@ -180,12 +188,11 @@ pub(crate) async fn load(
 
 /// The change that led to the entry's present state. It fails if the history may lack a later one.
 async fn last_change(
-    node: &dyn AdminNode,
-    rights: &ConfigRights,
+    configs: &ScopedConfigs,
     key: &ConfigKey,
 ) -> Result<Option<VersionSummary>, ApiError> {
-    let (end, store) = (last_id(node), node.meta().configs().clone());
-    let page = newest(node, rights, key, end, true).await?;
+    let (end, store) = (last_id(configs), configs.node.configs().clone());
+    let page = newest(configs, key, end, true).await?;
     let last = match page.versions.as_slice() {
         [] => return Ok(None),
         [stop, publish] if is_promotion(publish, stop) => publish,
@@ -216,14 +223,13 @@ fn md5_of(side: &Option<EntrySummary>) -> Option<&str> {
 
 /// The page with the two newest versions of an entry up to the id `end`.
 async fn newest(
-    node: &dyn AdminNode,
-    rights: &ConfigRights,
+    configs: &ScopedConfigs,
     key: &ConfigKey,
     end: u64,
     checks_gaps: bool,
 ) -> Result<VersionPage, ApiError> {
     let (key, below) = (Some(key.clone()), end.checked_add(1));
-    let includes_former = rights.may_read_all();
+    let includes_former = configs.may_read_all();
     let query = VersionQuery { key, below, skip: 0, limit: 2, checks_gaps, includes_former };
-    Ok(node.config_versions(query).await?)
+    Ok(configs.node.config_versions(query).await?)
 }

@@ -8,16 +8,16 @@ use super::own_reasons;
 use crate::node::{ClusterFacts, NodeFacts, NodePhase};
 
 /// A row of the node tables.
-pub(crate) struct NodeLine<'a> {
-    pub(crate) node: &'a NodeRecord,
+pub struct NodeLine<'a> {
+    pub node: &'a NodeRecord,
     /// `up`, `degraded`, `unready`, `unresponsive`, `stopping`, `stopped` or `down`.
-    pub(crate) state: &'static str,
+    pub state: &'static str,
     /// When a former member left, in Unix milliseconds. `None` for a member.
-    pub(crate) absent_since_ms: Option<u64>,
+    pub absent_since_ms: Option<u64>,
 }
 
 /// The members in id order, then the absent nodes. `silent` are the members that did not respond.
-pub(crate) fn node_lines<'a>(
+pub fn node_lines<'a>(
     facts: &NodeFacts,
     cluster: &'a ClusterFacts,
     silent: &[NodeId],
@@ -82,7 +82,7 @@ fn own_entry(facts: &NodeFacts, cluster: &ClusterFacts) -> Option<UnhealthyNode>
 }
 
 /// The state of an unhealthy node as one word: `down`, `unready` or `degraded`.
-pub(crate) fn state(node: &UnhealthyNode) -> &'static str {
+pub fn state(node: &UnhealthyNode) -> &'static str {
     match (node.is_down, node.is_ready) {
         (true, _) => "down",
         (false, false) => "unready",
@@ -109,7 +109,7 @@ pub(crate) fn voter_label(cluster: &ClusterFacts, id: NodeId) -> String {
 }
 
 /// The address that Raft has for a meta node.
-pub(crate) fn voter_address(cluster: &ClusterFacts, id: NodeId) -> String {
+pub fn voter_address(cluster: &ClusterFacts, id: NodeId) -> String {
     let health = cluster.health.as_ref();
     let address = health.and_then(|health| health.voter_addresses.get(&id));
     address.map_or_else(|| format!("{:016x}", id.0), String::clone)

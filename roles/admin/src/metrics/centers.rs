@@ -9,7 +9,7 @@ use super::{Exposition, seconds};
 use crate::queries::survey::centers::state;
 
 /// The metrics for the reports of all cores.
-pub(crate) fn exposition(reports: &[CenterReport]) -> String {
+pub fn exposition(reports: &[CenterReport]) -> String {
     let mut by_center = BTreeMap::<_, Vec<_>>::new();
     for report in reports {
         let name = report.name.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");

@@ -4,11 +4,11 @@
 //! the stored versions, so of two writers that meet, one plans again.
 
 mod administrators;
-pub(crate) mod checks;
-pub(crate) mod effects;
+pub mod checks;
+pub mod effects;
 mod error;
 mod own_changes;
-pub(crate) mod plan;
+pub mod plan;
 pub mod temporary_key;
 mod writer;
 
@@ -228,7 +228,7 @@ impl<'a> AccessWriter<'a> {
 }
 
 /// The hash of a key's password. It is `current` if that matches.
-pub(crate) async fn password_hash(
+pub async fn password_hash(
     root: &Secret,
     name: &str,
     password: String,

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 
 use rollcall_base::config::redaction::redact;
+use rollcall_core::access::Caller;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 
@@ -13,15 +14,15 @@ pub(crate) const PARAMS_BYTES_MAX: usize = 1 << 10;
 
 /// The record of an attempted admin change, which the console shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AuditRecord {
-    pub(crate) at_ms: u64,
-    pub(crate) path: String,
-    pub(crate) params: String,
-    pub(crate) caller: String,
+pub struct AuditRecord {
+    pub at_ms: u64,
+    pub path: String,
+    pub params: String,
+    pub caller: String,
     /// The reason, if the change was refused.
-    pub(crate) refused: Option<String>,
+    pub refused: Option<String>,
     /// The ways in which the change left the registry more open.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 thread_local! {
@@ -30,11 +31,11 @@ thread_local! {
 }
 
 /// The latest changes that were made through this node, oldest first.
-pub(crate) fn recent_changes() -> VecDeque<AuditRecord> {
+pub fn recent_changes() -> VecDeque<AuditRecord> {
     RECENT_CHANGES.with_borrow(VecDeque::clone)
 }
 
-pub(crate) fn remember(mut record: AuditRecord) {
+pub fn remember(mut record: AuditRecord) {
     let texts = [&mut record.path, &mut record.params, &mut record.caller].into_iter();
     for text in texts.chain(&mut record.refused).chain(&mut record.warnings) {
         *text = redact(text);
@@ -100,6 +101,15 @@ pub(crate) fn truncated(mut text: String) -> String {
         text.push_str(&format!("… and {more} more bytes"));
     }
     text
+}
+
+/// How the audit log names an operator on a client port.
+pub fn audited_name(caller: &Caller) -> String {
+    let protocol = caller.protocol.as_str();
+    match &caller.principal {
+        Some(principal) => format!("key {} over {protocol}", principal.name),
+        None => format!("operator over {protocol}"),
+    }
 }
 
 #[cfg(test)]

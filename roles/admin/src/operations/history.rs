@@ -3,7 +3,7 @@
 //! Every data node searches its own files, and the node that was asked merges the results.
 
 mod notes;
-pub(crate) mod subscribers;
+pub mod subscribers;
 
 use std::sync::Arc;
 
@@ -25,8 +25,9 @@ use crate::queries::gather;
 use crate::queries::peers::{ask_all, peer_queries};
 use crate::queries::survey::SurveyResults;
 
+pub use notes::attributed;
 pub use notes::record_failover;
-pub(crate) use notes::{ListVersion, OverrideNote, attributed};
+pub(crate) use notes::{ListVersion, OverrideNote};
 
 peer_queries! {
     Search(filter: HistoryFilter) -> json(HistoryPage) = History(HistoryQuery::Search(filter));
@@ -34,14 +35,14 @@ peer_queries! {
 
 /// The merged history of all nodes that answered.
 #[derive(Debug)]
-pub(crate) struct ClusterHistory {
-    pub(crate) page: HistoryPage,
+pub struct ClusterHistory {
+    pub page: HistoryPage,
     /// The data nodes that did not respond, or that keep no history.
-    pub(crate) unanswered: Vec<Name>,
+    pub unanswered: Vec<Name>,
 }
 
 /// `GET /api/history`.
-pub(crate) async fn list(node: &dyn AdminNode, params: &Params) -> Result<HttpResponse, ApiError> {
+pub async fn list(node: &dyn AdminNode, params: &Params) -> Result<HttpResponse, ApiError> {
     let history = search(node, parse_filter(params, node.wall_ms())?).await;
     let history = history.map_err(|why| ApiError::Unavailable { why })?;
     Ok(reply::typed(reply::JSON, history.to_json()))
@@ -69,10 +70,7 @@ fn restrict(node: &dyn AdminNode, page: &mut HistoryPage, filter: &HistoryFilter
 }
 
 /// Searches all nodes. Fails if none answers.
-pub(crate) async fn search(
-    node: &dyn AdminNode,
-    filter: HistoryFilter,
-) -> Result<ClusterHistory, String> {
+pub async fn search(node: &dyn AdminNode, filter: HistoryFilter) -> Result<ClusterHistory, String> {
     let others = ask_all(node, |it| it.roles.data, Search(filter.clone()));
     let results = SurveyResults::new(node, search_here(node, filter.clone()).await, others.await);
     if results.by_node.is_empty() {
@@ -96,7 +94,7 @@ pub(crate) async fn search(
 }
 
 /// Answers another node's query with JSON.
-pub(crate) async fn answer(node: &dyn AdminNode, query: HistoryQuery) -> Option<Vec<u8>> {
+pub async fn answer(node: &dyn AdminNode, query: HistoryQuery) -> Option<Vec<u8>> {
     match query {
         HistoryQuery::Search(filter) => {
             let mut page = search_here(node, filter).await?;
@@ -135,7 +133,7 @@ async fn search_here(node: &dyn AdminNode, filter: HistoryFilter) -> Option<Hist
 }
 
 /// The name of an entry's node, or its id if no node remembers the name.
-pub(crate) fn node_name(entry: &HistoryEntry) -> Option<String> {
+pub fn node_name(entry: &HistoryEntry) -> Option<String> {
     let id = || entry.node.map(|it| it.0.to_string());
     entry.node_name.clone().or_else(id)
 }

@@ -30,14 +30,14 @@ use crate::node::AdminNode;
 use listing::Occupancy;
 
 pub use listing::has_room;
-pub(crate) use listing::{answer, publishers};
+pub use listing::{answer, publishers};
 
 /// The action under which changes outside the admin API appear in the audit log.
 const AUDIT_ACTION: &str = "instance override";
 
 /// Changes an override, and returns whether that changed anything. A caller that is no operator
 /// must be allowed to publish the service. `who` names it in the history.
-pub(crate) async fn change(
+pub async fn change(
     shared: &Rc<dyn AdminNode>,
     caller: &Caller,
     who: &str,
@@ -120,7 +120,7 @@ pub async fn change_for_client(
     };
     let by = format!("{who} from {}", caller.peer.ip());
     let result = change(node, caller, &by, service, address, requested).await;
-    // The gateway logs other refusals, with a rate limit. After this one the outcome is unknown.
+    // The front end logs other refusals, with a rate limit. After this one the outcome is unknown.
     let failure = result.as_ref().err();
     let unknown = failure.filter(|it| it.kind == RefusalKind::Unavailable);
     if matches!(result, Ok(true)) || unknown.is_some() {
@@ -225,7 +225,7 @@ fn count_refusal(node: &dyn AdminNode, refusal: &Refusal) {
 }
 
 /// Refuses a client that an operator has disabled.
-pub(crate) fn check_client(settings: &MetaState, client: IpAddr) -> Result<(), Refusal> {
+pub fn check_client(settings: &MetaState, client: IpAddr) -> Result<(), Refusal> {
     let side = RegistrationSide::Publisher;
     if settings.is_blacklisted(side, client) || settings.is_client_off(side, client, "") {
         let message = format!("an operator has disabled publishing from {client}");

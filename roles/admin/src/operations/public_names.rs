@@ -7,7 +7,7 @@ use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{AccessKey, derive_secret};
 
 /// Whether a name contains no secret. If so, logs and errors show it from now on.
-pub(crate) fn admit(policy: &AccessPolicy, meta_state: &MetaState, name: &str) -> bool {
+pub fn admit(policy: &AccessPolicy, meta_state: &MetaState, name: &str) -> bool {
     let may_hold_secret = |root: &&Secret| name.len() >= derive_secret(root, name, 0).len();
     if let Some(root) = policy.root_secret.as_ref().filter(may_hold_secret) {
         // The words have no escapes.

@@ -36,12 +36,12 @@ pub struct RemoteNames(RefCell<BTreeMap<Name, Rc<CenterNames>>>);
 
 /// The result of a lookup.
 #[derive(Default)]
-pub(super) struct KnownNames {
+pub(crate) struct KnownNames {
     by_center: Vec<Rc<[DataInfoId]>>,
     /// The first request to a center has not ended yet.
     pub(super) is_pending: bool,
     /// The names of a center are unknown or outdated.
-    pub(super) is_partial: bool,
+    pub(crate) is_partial: bool,
 }
 
 struct CenterNames {
@@ -59,7 +59,7 @@ struct CenterNames {
 }
 
 impl KnownNames {
-    pub(super) fn iter(&self) -> impl Iterator<Item = &DataInfoId> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &DataInfoId> {
         self.by_center.iter().flat_map(|it| it.iter())
     }
 }
@@ -67,7 +67,7 @@ impl KnownNames {
 impl RemoteNames {
     /// The selected services of all centers. It waits a moment for those whose names are outdated,
     /// unless their last request has failed.
-    pub(super) async fn look_up(&self, node: &Rc<dyn AdminNode>) -> KnownNames {
+    pub(crate) async fn look_up(&self, node: &Rc<dyn AdminNode>) -> KnownNames {
         let centers = self.configure(Center::for_failover(&node.meta()));
         centers.iter().for_each(|it| it.refresh(node));
         let is_awaited = |it: &Rc<CenterNames>| it.is_fetching.get() && !it.has_failed.get();

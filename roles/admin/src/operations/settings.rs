@@ -5,7 +5,7 @@
 
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_core::persistent::{StoredWriter, WriteStep};
+use rollcall_core::persistent::{PersistentEditor, WriteStep};
 use rollcall_io::executor::rt;
 use rollcall_meta_core::{MetaCommand, MetaRefusal, MetaState};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
@@ -69,7 +69,7 @@ pub async fn update<E>(
 
 /// [`update`] for the admin API. The inner error is the reason for a refusal, by `decide` or by the
 /// meta state.
-pub(crate) async fn change(
+pub async fn change(
     node: &dyn AdminNode,
     decide: impl Fn(&MetaState) -> Result<Result<Option<MetaCommand>, String>, ApiError>,
 ) -> Result<Result<(), String>, ApiError> {
@@ -89,7 +89,7 @@ pub(crate) async fn change(
 
 /// [`catch_up`] for an admin change that depends on more than the value that it writes, so that the
 /// version of that value proves nothing.
-pub(crate) async fn require_current(node: &dyn AdminNode) -> Result<(), ApiError> {
+pub async fn require_current(node: &dyn AdminNode) -> Result<(), ApiError> {
     catch_up(node).await.map_err(|error| unavailable(&error))
 }
 
@@ -104,7 +104,7 @@ pub async fn catch_up(node: &dyn AdminNode) -> Result<(), ProposalError> {
     if node.cluster().is_none() && !node.meta().is_near_shared_limits() {
         return Ok(());
     }
-    match node.propose(StoredWriter::barrier()).await {
+    match node.propose(PersistentEditor::barrier()).await {
         Ok(_) | Err(ProposalError::Refused(_)) => Ok(()),
         Err(error) => Err(error),
     }

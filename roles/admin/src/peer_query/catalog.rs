@@ -29,7 +29,7 @@ pub enum CatalogPeerQuery {
 
 impl CatalogPeerQuery {
     /// The shortest form of a query for names.
-    pub(crate) fn names(mut query: NameQuery) -> Self {
+    pub fn names(mut query: NameQuery) -> Self {
         match query.slots.take() {
             Some(slots) => Self::NamesInBitmap(slots.into_words(), query),
             None => Self::Names(query),
@@ -40,20 +40,20 @@ impl CatalogPeerQuery {
 /// Selects a page of the services that have publishers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PageRequest {
-    pub(crate) filter: ScanFilter,
+    pub filter: ScanFilter,
     /// Whether the page has the publishers, or only the names.
     pub(crate) has_publishers: bool,
     /// The slots to read; `None` on a standalone node.
-    pub(crate) slots: Option<SlotSet>,
+    pub slots: Option<SlotSet>,
     /// The core and the position at which the page starts.
-    pub(crate) start: ScanPosition,
+    pub start: ScanPosition,
 }
 
 /// Selects services. `None` matches everything.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct ScanFilter {
-    pub(crate) instance_id: Option<String>,
-    pub(crate) data_id: Option<String>,
+pub struct ScanFilter {
+    pub instance_id: Option<String>,
+    pub data_id: Option<String>,
 }
 
 impl ScanFilter {

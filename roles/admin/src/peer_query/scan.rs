@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 /// Asks a node for the next matching rows of one of its tables.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ScanRequest {
-    pub(crate) table: ScanTable,
-    pub(crate) filter: RowFilter,
-    pub(crate) from: ScanPosition,
+    pub table: ScanTable,
+    pub filter: RowFilter,
+    pub from: ScanPosition,
 }
 
 /// A table that every core has a part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum ScanTable {
+pub enum ScanTable {
     /// The services that the node stores.
     Datums,
     /// The number of the node's subscribers of each service.
@@ -29,16 +29,16 @@ pub(crate) enum ScanTable {
 
 /// Selects rows. An empty field matches everything.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct RowFilter {
+pub struct RowFilter {
     /// A case-insensitive substring of the service name.
-    pub(crate) named: String,
+    pub named: String,
     /// The address of a client, or one that it has published.
-    pub(crate) address: String,
+    pub address: String,
 }
 
 /// Where a page starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ScanPosition {
-    pub(crate) core: u16,
-    pub(crate) after: PageCursor,
+pub struct ScanPosition {
+    pub core: u16,
+    pub after: PageCursor,
 }

@@ -26,7 +26,7 @@ pub struct ServiceScope {
 }
 
 impl ServiceScope {
-    pub(crate) fn new<'a>(
+    pub fn new<'a>(
         publish: impl IntoIterator<Item = &'a Pattern>,
         subscribe: impl IntoIterator<Item = &'a Pattern>,
     ) -> Self {
@@ -34,21 +34,21 @@ impl ServiceScope {
     }
 
     /// Whether the key may see the name and the counts of a service.
-    pub(crate) fn sees_service(&self, id: &DataInfoId) -> bool {
+    pub fn sees_service(&self, id: &DataInfoId) -> bool {
         self.sees_addresses(id) || self.may_publish(id)
     }
 
     /// Whether it may see the instances, the subscribers and the history of a service.
-    pub(crate) fn sees_addresses(&self, id: &DataInfoId) -> bool {
+    pub fn sees_addresses(&self, id: &DataInfoId) -> bool {
         self.subscribe.covers([id.data_id(), id.instance_id(), id.group()])
     }
 
-    pub(crate) fn may_publish(&self, id: &DataInfoId) -> bool {
+    pub fn may_publish(&self, id: &DataInfoId) -> bool {
         self.publish.covers([id.data_id(), id.instance_id(), id.group()])
     }
 
     /// Whether a pattern can match a service with this instance id.
-    pub(crate) fn reaches_namespace(&self, instance_id: &str) -> bool {
+    pub fn reaches_namespace(&self, instance_id: &str) -> bool {
         [&self.publish, &self.subscribe]
             .into_iter()
             .flat_map(|it| it.candidates(instance_id))

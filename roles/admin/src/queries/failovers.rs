@@ -22,20 +22,20 @@ peer_queries! {
 }
 
 /// The instances that the consumers of a service get from another data center.
-pub(crate) struct RemoteInstances {
-    pub(crate) center: Name,
+pub struct RemoteInstances {
+    pub center: Name,
     /// Sorted by address, with the local overrides applied.
-    pub(crate) instances: Vec<EffectiveInstance>,
+    pub instances: Vec<EffectiveInstance>,
 }
 
 /// Whether a pattern selects the service for failover, even if its data center is paused.
-pub(crate) fn is_selected(settings: &MetaState, service: &DataInfoId) -> bool {
+pub fn is_selected(settings: &MetaState, service: &DataInfoId) -> bool {
     let centers = Center::all(settings);
     centers.iter().flat_map(|it| &it.options.failover).any(|it| it.covers(service))
 }
 
 /// The failed-over services that the caller may see, without their instances.
-pub(crate) async fn all(node: &dyn AdminNode) -> Vec<FailoverRow> {
+pub async fn all(node: &dyn AdminNode) -> Vec<FailoverRow> {
     if Center::for_failover(&node.meta()).is_empty() {
         return Vec::new();
     }
@@ -45,7 +45,7 @@ pub(crate) async fn all(node: &dyn AdminNode) -> Vec<FailoverRow> {
 }
 
 /// The remote instances of a service. There are several data centers while nodes disagree.
-pub(crate) async fn of_service(node: &dyn AdminNode, service: &DataInfoId) -> Vec<RemoteInstances> {
+pub async fn of_service(node: &dyn AdminNode, service: &DataInfoId) -> Vec<RemoteInstances> {
     let is_visible = node.scope().is_none_or(|scope| scope.sees_addresses(service));
     if !is_visible || !is_selected(&node.meta(), service) {
         return Vec::new();
@@ -88,7 +88,7 @@ async fn of_this_node(
 }
 
 /// Answers another node's query, unless the answer is too large for a link.
-pub(crate) async fn answer(node: &dyn AdminNode, only: Option<DataInfoId>) -> Option<Vec<u8>> {
+pub async fn answer(node: &dyn AdminNode, only: Option<DataInfoId>) -> Option<Vec<u8>> {
     let bytes = encode(&of_this_node(node, only.as_ref()).await.ok()?);
     (bytes.len() <= limits::HTTP_DIGEST_BYTES_MAX).then_some(bytes)
 }

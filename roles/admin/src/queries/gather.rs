@@ -29,7 +29,7 @@ pub async fn counts(node: &dyn AdminNode) -> Result<CoreCounts, QueryError> {
 }
 
 /// The counts of each member of the cluster, and the members that did not respond.
-pub(crate) async fn member_counts(
+pub async fn member_counts(
     node: &dyn AdminNode,
     cluster: &ClusterFacts,
 ) -> (BTreeMap<NodeId, CoreCounts>, Vec<NodeId>) {
@@ -46,7 +46,7 @@ pub(crate) async fn member_counts(
 }
 
 /// The counters of each core.
-pub(crate) async fn stats(node: &dyn AdminNode) -> Result<Vec<Stats>, QueryError> {
+pub async fn stats(node: &dyn AdminNode) -> Result<Vec<Stats>, QueryError> {
     let mut all = Vec::with_capacity(usize::from(node.facts().cores));
     for core in cores(node) {
         match node.query_core(core, Query::Stats).await? {
@@ -76,7 +76,7 @@ pub(crate) async fn find_datum(
 }
 
 /// A row type that cores return in slices.
-pub(crate) trait PagedRow: From<Self::Raw> {
+pub trait PagedRow: From<Self::Raw> {
     /// The type in which a core returns the row.
     type Raw;
 
@@ -119,7 +119,7 @@ pub(crate) fn deadline(node: &dyn AdminNode) -> Instant {
 
 /// Passes every row of every core to `each`, holding one slice at a time. Fails if `each` does, or
 /// once `until` has passed.
-pub(crate) async fn for_each<T: PagedRow>(
+pub async fn for_each<T: PagedRow>(
     node: &dyn AdminNode,
     until: Instant,
     query: impl Fn(PageCursor) -> Query,
@@ -144,7 +144,7 @@ pub(crate) async fn for_each<T: PagedRow>(
 }
 
 /// The ids of this node's cores.
-pub(crate) fn cores(node: &dyn AdminNode) -> impl Iterator<Item = CoreId> + use<> {
+pub fn cores(node: &dyn AdminNode) -> impl Iterator<Item = CoreId> + use<> {
     (0..node.facts().cores).map(CoreId)
 }
 

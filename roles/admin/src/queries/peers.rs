@@ -9,7 +9,7 @@ use crate::node::{AdminNode, Pending};
 use crate::peer_query::{AdminPeerQuery, PeerError};
 
 /// Ties a query to the type and the encoding of its response.
-pub(crate) trait PeerQuery: Clone + 'static {
+pub trait PeerQuery: Clone + 'static {
     type Response;
 
     /// The form on a link. It determines the first link protocol, which a relay must check too.
@@ -23,7 +23,7 @@ macro_rules! peer_queries {
     ($($vis:vis $name:ident $(($($field:ident: $type:ty),+))?
         -> $encoding:ident($response:ty) = $variant:ident($($part:expr),+);)+) => {$(
         #[derive(Clone)]
-        $vis struct $name $(($(pub(crate) $type),+))?;
+        $vis struct $name $(($(pub $type),+))?;
 
         impl $crate::queries::peers::PeerQuery for $name {
             type Response = $response;
@@ -45,11 +45,7 @@ pub(crate) use peer_queries;
 pub(crate) type PeerResult<Q> = Result<<Q as PeerQuery>::Response, PeerError>;
 
 /// Asks one node. The query is sent even if the future is never polled.
-pub(crate) fn ask<Q: PeerQuery>(
-    node: &dyn AdminNode,
-    peer: NodeId,
-    query: Q,
-) -> Pending<PeerResult<Q>> {
+pub fn ask<Q: PeerQuery>(node: &dyn AdminNode, peer: NodeId, query: Q) -> Pending<PeerResult<Q>> {
     let response = node.query_peer(peer, query.into_wire());
     Box::pin(async move { Q::decode(&response.await?).ok_or(PeerError::Undecodable) })
 }
@@ -75,11 +71,11 @@ pub(crate) fn ask_all<Q: PeerQuery>(
     })
 }
 
-pub(crate) fn json<T: DeserializeOwned>(response: &[u8]) -> Option<T> {
+pub fn json<T: DeserializeOwned>(response: &[u8]) -> Option<T> {
     serde_json::from_slice(response).ok()
 }
 
 /// For a response that is passed on or ignored.
-pub(crate) fn raw(response: &[u8]) -> Option<Vec<u8>> {
+pub fn raw(response: &[u8]) -> Option<Vec<u8>> {
     Some(response.to_vec())
 }

@@ -16,20 +16,22 @@ mod cluster;
 pub(crate) mod directory;
 mod names;
 mod page;
-pub(crate) mod registration;
-pub(crate) mod rows;
+pub mod registration;
+pub mod rows;
 mod search;
 mod services;
-pub(crate) mod stored;
-pub(crate) mod totals;
+pub mod stored;
+pub mod totals;
 
 pub(crate) use address::AddressSearch;
-pub(crate) use budget::{Pacer, ResultBudget, core_failure, unavailable};
+pub use budget::ResultBudget;
+pub(crate) use budget::{Pacer, core_failure, unavailable};
 pub(crate) use cluster::ClusterScan;
 pub(crate) use names::{NameScan, ServiceKind};
 pub(crate) use rows::ScanRow;
 pub(crate) use search::search_rows;
-pub(crate) use services::{ServiceScan, has_all_slots, listed, paged_publishers};
+pub(crate) use services::{ServiceScan, has_all_slots};
+pub use services::{listed, paged_publishers};
 
 #[cfg(test)]
 mod tests;

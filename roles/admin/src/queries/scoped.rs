@@ -13,7 +13,6 @@ use std::sync::Arc;
 use rollcall_cluster::slots::{NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
 use rollcall_core::worker::client_move::ClientMove;
-use rollcall_meta_core::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
 use rollcall_meta_core::{MetaCommand, MetaState};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId};
@@ -32,13 +31,13 @@ use crate::peer_query::{
 const NEEDS_ROLE: &str = "it needs an admin role";
 
 /// A node that shows only the services in a scope. Config entries have their own rights.
-pub(crate) struct ScopedNode {
+pub struct ScopedNode {
     node: Rc<dyn AdminNode>,
     scope: Arc<ServiceScope>,
 }
 
 impl ScopedNode {
-    pub(crate) fn wrap(node: Rc<dyn AdminNode>, scope: Arc<ServiceScope>) -> Rc<dyn AdminNode> {
+    pub fn wrap(node: Rc<dyn AdminNode>, scope: Arc<ServiceScope>) -> Rc<dyn AdminNode> {
         Rc::new(Self { node, scope })
     }
 
@@ -201,17 +200,5 @@ impl AdminNode for ScopedNode {
 
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {
         self.node.propose(command)
-    }
-
-    fn write_config(&self, write: ConfigWrite) -> Pending<Result<ProposalOutcome, ProposalError>> {
-        self.node.write_config(write)
-    }
-
-    fn config_versions(&self, query: VersionQuery) -> Pending<Result<VersionPage, QueryError>> {
-        self.node.config_versions(query)
-    }
-
-    fn config_version(&self, id: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>> {
-        self.node.config_version(id)
     }
 }

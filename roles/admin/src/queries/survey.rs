@@ -4,18 +4,18 @@
 //! Rows are sorted. A row on the first page overall is also on the first page of every node that
 //! has it, so merging those pages is enough.
 
-pub(crate) mod busiest;
-pub(crate) mod centers;
-pub(crate) mod connections;
-pub(crate) mod cut_offs;
-pub(crate) mod health;
-pub(crate) mod listeners;
-pub(crate) mod listens;
-pub(crate) mod listing;
-pub(crate) mod load;
-pub(crate) mod pressure;
-pub(crate) mod service;
-pub(crate) mod services;
+pub mod busiest;
+pub mod centers;
+pub mod connections;
+pub mod cut_offs;
+pub mod health;
+pub(crate) mod listen_statuses;
+pub mod listeners;
+pub mod listing;
+pub mod load;
+pub mod pressure;
+pub mod service;
+pub mod services;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -31,12 +31,12 @@ use crate::node::AdminNode;
 use crate::peer_query::{ConnectionFilter, PeerError, Survey};
 
 peer_queries! {
-    pub(crate) ConnectionsQuery(filter: ConnectionFilter) -> json(connections::ConnectionMatches)
+    pub ConnectionsQuery(filter: ConnectionFilter) -> json(connections::ConnectionMatches)
         = Console(Survey::Connections(filter));
 }
 
 /// This node's result as JSON, or `None` if a core does not respond.
-pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<u8>> {
+pub async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<u8>> {
     let json = match survey {
         Survey::Retired(..) => return None,
         Survey::Service(id) => serde_json::to_vec(&service::local_service(node, id, 0).await.ok()?),
@@ -61,7 +61,7 @@ pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<
             serde_json::to_vec(&listeners::local_page(node, key, *after).await.ok()?)
         }
         Survey::Listens(selection) => {
-            serde_json::to_vec(&listens::local_listens(node, selection).await.ok()?)
+            serde_json::to_vec(&listen_statuses::local_listens(node, selection).await.ok()?)
         }
         Survey::CutOffs(edits) => {
             serde_json::to_vec(&cut_offs::local_cut_offs(node, edits).await.ok()?)
@@ -73,17 +73,17 @@ pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<
     json.ok()
 }
 
-pub(crate) struct SurveyResults<T> {
+pub struct SurveyResults<T> {
     /// Each result with its node's name, which is empty on a standalone node.
-    pub(crate) by_node: Vec<(Name, T)>,
+    pub by_node: Vec<(Name, T)>,
     /// The nodes that did not respond.
-    pub(crate) unresponsive: Vec<Name>,
+    pub unresponsive: Vec<Name>,
     /// The peer of each result, or `None` for this node.
     peers: Vec<Option<NodeId>>,
 }
 
 /// Asks all other session and data nodes at once. `local` computes this node's own result.
-pub(crate) async fn survey_cluster<Q: PeerQuery, E>(
+pub async fn survey_cluster<Q: PeerQuery, E>(
     node: &dyn AdminNode,
     query: Q,
     local: impl Future<Output = Result<Q::Response, E>>,
@@ -138,17 +138,19 @@ impl<T> SurveyResults<T> {
 /// The lowest-keyed rows of any number of inserted ones: one page, plus one row that shows whether
 /// another page follows.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct FirstRows<K: Ord, T> {
-    pub(crate) rows: BTreeMap<K, T>,
+pub struct FirstRows<K: Ord, T> {
+    pub rows: BTreeMap<K, T>,
+}
+
+impl<K: Ord, T> Default for FirstRows<K, T> {
+    fn default() -> Self {
+        Self { rows: BTreeMap::new() }
+    }
 }
 
 impl<K: Ord + Clone, T> FirstRows<K, T> {
-    pub(crate) fn new() -> Self {
-        Self { rows: BTreeMap::new() }
-    }
-
     /// The entry for `key`, or `None` if it falls beyond the page.
-    pub(crate) fn entry(&mut self, key: K) -> Option<Entry<'_, K, T>> {
+    pub fn entry(&mut self, key: K) -> Option<Entry<'_, K, T>> {
         if self.rows.len() > limits::CONSOLE_ROWS_MAX && !self.rows.contains_key(&key) {
             if self.rows.last_key_value().is_some_and(|(last, _)| *last < key) {
                 return None;
@@ -159,7 +161,7 @@ impl<K: Ord + Clone, T> FirstRows<K, T> {
     }
 
     /// The rows of the page, and its last key if more rows follow.
-    pub(crate) fn page(mut self) -> (BTreeMap<K, T>, Option<K>) {
+    pub fn page(mut self) -> (BTreeMap<K, T>, Option<K>) {
         if self.rows.len() <= limits::CONSOLE_ROWS_MAX {
             return (self.rows, None);
         }
@@ -175,7 +177,7 @@ mod tests {
 
     #[test]
     fn the_lowest_keys_are_kept_in_any_insertion_order() {
-        let mut first = FirstRows::new();
+        let mut first = FirstRows::default();
         for round in 0..3 {
             for number in (0..1_000_u32).rev().chain(0..1_000) {
                 if let Some(entry) = first.entry(number) {

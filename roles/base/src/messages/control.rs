@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use rollcall_cluster::history::HistoryFilter;
-use rollcall_core::access::Caller;
+use rollcall_core::access::{Caller, Guard};
 use rollcall_core::config_store::{ConfigOutcome, ListenSelection, ListenStatus};
-use rollcall_core::persistent::StoredChange;
+use rollcall_core::persistent::PersistentUpdate;
 use rollcall_core::persistent::probes::ClusterPorts;
+use rollcall_meta_core::auth::Rights;
 use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigEntry, ConfigKey, ConfigVersion, KeptAttributes, VersionPage, VersionQuery,
 };
@@ -18,6 +19,7 @@ use rollcall_protocol::refusal::Refusal;
 use rollcall_protocol::support::transfer_memory::TransferReservation;
 
 use super::catalog::{CatalogBody, CatalogRequest, ToolError};
+use crate::admin_api::import_report::ImportAction;
 
 /// Ties a request to the type of its response.
 pub trait ControlQuery {
@@ -80,13 +82,13 @@ control_queries! {
     /// Resolves DNS names to services, with one result for each name.
     ResolveNames(names: Vec<NameSearch>) -> Vec<NameMatch>;
     /// Changes a persistent instance or the settings of a service.
-    WriteStored(request: Box<StoreRequest>) -> Result<(), Refusal>;
-    /// Changes a config entry for a caller that may write it.
+    WritePersistent(request: Box<PersistentRequest>) -> Result<(), Refusal>;
+    /// Changes a config entry.
     WriteConfig(write: Box<ClientConfigWrite>) -> Result<ConfigOutcome, Refusal>;
-    /// Creates those of some config entries that do not exist, with one result for each.
-    CreateConfigs(caller: Box<Caller>, entries: Vec<Arc<ConfigEntry>>) -> Vec<Result<ConfigOutcome, Refusal>>;
-    /// Removes config entries for a caller that may write them.
-    RemoveConfigs(caller: Box<Caller>, keys: Vec<ConfigKey>) -> Result<(), Refusal>;
+    /// Stores one batch of an import. An entry that exists gets the action `on_conflict`.
+    ImportConfigs(client: Box<ConfigClient>, entries: Vec<Arc<ConfigEntry>>, on_conflict: ImportAction) -> ImportedBatch;
+    /// Removes config entries.
+    RemoveConfigs(client: Box<ConfigClient>, keys: Vec<ConfigKey>) -> Result<(), Refusal>;
     /// Lists the listens of a config entry or of an address, across the cluster.
     ListConfigListens(selection: Box<ListenSelection>) -> Result<Vec<ListenStatus>, Refusal>;
     /// Lists one page of the versions of a config entry.
@@ -110,11 +112,27 @@ control_queries! {
     SearchHistory(filter: Box<HistoryFilter>) -> Result<String, String>;
 }
 
-/// A change of config entries that the guard has allowed.
+/// What an import has done with each entry, or how many it had stored before it was refused.
+pub type ImportedBatch = Result<Vec<ImportAction>, (usize, Refusal)>;
+
+/// A client, with the rights that it had when its request arrived.
+#[derive(Clone, Debug)]
+pub struct ConfigClient {
+    pub caller: Caller,
+    pub rights: Rights,
+}
+
+impl ConfigClient {
+    pub fn new(guard: &Guard, caller: &Caller) -> Self {
+        let rights = guard.config_rights(&guard.config_grant(caller)).to_shared();
+        Self { caller: caller.clone(), rights }
+    }
+}
+
+/// A client's change of one config entry.
 #[derive(Debug)]
 pub struct ClientConfigWrite {
-    /// The client that requests the change.
-    pub caller: Caller,
+    pub client: ConfigClient,
     /// The change.
     pub command: ConfigCommand,
     /// The attributes that the client has omitted.
@@ -134,13 +152,13 @@ pub struct GroupNames {
 
 /// A change of a stored value by a caller that is an operator, or may publish the service.
 #[derive(Debug)]
-pub struct StoreRequest {
+pub struct PersistentRequest {
     /// The client that requests the change.
     pub caller: Caller,
     /// Whether the caller is on this node's host.
     pub is_local: bool,
     /// The change to apply.
-    pub change: StoredChange,
+    pub change: PersistentUpdate,
 }
 
 /// A change of an override by a caller that is an operator, or may publish the service.

@@ -5,9 +5,8 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use rollcall_base::config::password_text::likely_mistakes;
 use rollcall_core::limits;
-use rollcall_protocol::encoding::saved_text;
+use rollcall_protocol::encoding::{pem, saved_text};
 use ureq::http::{Response, Uri};
 use ureq::tls::{PemItem, TlsConfig, parse_pem};
 use ureq::{Agent, Body, RequestBuilder};
@@ -56,7 +55,11 @@ impl SourceTransport {
             config = config.tls_config(tls(args.nacos_ca.as_deref())?);
         }
         let password = match &args.password_file {
-            Some(path) => Some(password_in(&saved_text::decode(read_file(path)?)?).to_owned()),
+            Some(path) => {
+                let text = saved_text::decode(read_file(path)?);
+                let text = text.map_err(|why| format!("{} {why}", path.display()))?;
+                Some(text.trim_end_matches(['\r', '\n']).to_owned())
+            }
             None => std::env::var(PASSWORD_VARIABLE).ok(),
         };
         Ok(Self {
@@ -119,9 +122,8 @@ impl SourceTransport {
             }),
             // Some releases return 500 for a wrong name or password.
             None => Err(format!(
-                "Nacos refused the login of {:?} (HTTP {status}); check the user name and the password{}",
-                self.username,
-                password_hint(self.password.as_deref().unwrap_or_default())
+                "Nacos refused the login of {:?} (HTTP {status}); check the user name and the password, in which quotes and spaces count",
+                self.username
             )),
         };
         *last = Some((result.clone(), Instant::now()));
@@ -207,22 +209,6 @@ fn status_and_body(response: Response<Vec<u8>>) -> (u16, Vec<u8>) {
     (response.status().as_u16(), response.into_body())
 }
 
-/// The text without the blank lines at its end. Spaces in the last line can be part of the password.
-fn password_in(text: &str) -> &str {
-    let end = text.trim_end().len();
-    let spaces = text[end..].find(['\r', '\n']);
-    spaces.map_or(text, |count| &text[..end + count])
-}
-
-/// Names a mistake that is hard to see in a password file.
-fn password_hint(password: &str) -> String {
-    match likely_mistakes(password) {
-        _ if password.trim().is_empty() => ", which is empty".to_owned(),
-        mistakes if mistakes.is_empty() => String::new(),
-        mistakes => format!(", which {}", mistakes.join(" and ")),
-    }
-}
-
 /// Advice for a port that speaks another protocol, such as gRPC.
 fn url_hint(error: &ureq::Error) -> &'static str {
     match error {
@@ -278,11 +264,17 @@ fn tls(authorities: Option<&Path>) -> Result<TlsConfig, String> {
     let path = authorities
         .or_else(system)
         .ok_or("this system has no certificate authorities; use --nacos-ca")?;
-    let pem = read_file(path)?;
-    let certificates = parse_pem(&pem).filter_map(|item| match item {
-        Ok(PemItem::Certificate(certificate)) => Some(certificate),
-        _ => None,
-    });
+    let in_file = |why: String| format!("{}: {why}", path.display());
+    let text = pem::text(&read_file(path)?).map_err(in_file)?;
+    let mut certificates = Vec::new();
+    for item in parse_pem(text.as_bytes()) {
+        if let PemItem::Certificate(it) = item.map_err(|error| in_file(error.to_string()))? {
+            certificates.push(it);
+        }
+    }
+    if certificates.is_empty() {
+        return Err(in_file(pem::NO_CERTIFICATE.to_owned()));
+    }
     let config =
         TlsConfig::builder().unversioned_rustls_crypto_provider(rollcall_io::tls::provider());
     Ok(config.root_certs(certificates.into()).build())
@@ -295,23 +287,4 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
         false => std::fs::File::open(path).and_then(|it| it.take(most).read_to_end(&mut bytes)),
     };
     read.map(|_| bytes).map_err(|error| format!("cannot read {}: {error}", path.display()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_password_loses_blank_lines_and_keeps_its_spaces() {
-        for (text, password, hint) in [
-            ("a b", "a b", ""),
-            ("密码\r\n  \r\n", "密码", ""),
-            ("a \n", "a ", ", which starts or ends with whitespace"),
-            ("'a'\n", "'a'", ", which has quotes around it"),
-            ("\n", "", ", which is empty"),
-        ] {
-            assert_eq!(password_in(text), password);
-            assert_eq!(password_hint(password), hint);
-        }
-    }
 }

@@ -10,8 +10,8 @@ use rollcall_base::config::Config;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_meta_core::MetaState;
 use rollcall_meta_core::config_store::{ConfigVersion, HistoryCursor};
+use rollcall_meta_core::{MetaState, UnfilteredConfigs};
 use rollcall_raft::store::{
     HistoryError, HistoryReader, HistoryRetention, SettingsStore, VersionBytes,
 };

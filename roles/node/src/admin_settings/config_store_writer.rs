@@ -19,7 +19,7 @@ use rollcall_meta_core::config_store::{
     ConfigWriteQueue, EntryLayout, HistoryCursor,
 };
 use rollcall_meta_core::consensus::NotCommitted;
-use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal};
+use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal, UnfilteredConfigs};
 use rollcall_protocol::machine::Instant;
 
 use super::AdminSettings;

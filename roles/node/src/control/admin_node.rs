@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_channel::oneshot;
+use rollcall_admin::config_store::ConfigNode;
 use rollcall_admin::{
     self as admin, AdminPeerQuery, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase,
     PeerError, Pending, ProposalError, ProposalOutcome, QueryError,
@@ -26,10 +27,10 @@ use rollcall_io::host::interfaces;
 use rollcall_io::links::LinkEndpoint;
 use rollcall_meta_core::cluster_settings::deleted_namespaces::DeletedNamespaces;
 use rollcall_meta_core::config_store::{
-    ConfigAuthor, ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
+    ConfigStore, ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
 };
 use rollcall_meta_core::membership::Problem;
-use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_meta_core::{MetaCommand, MetaState, UnfilteredConfigs};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_protocol::support::listing_memory::ListingMemory;
@@ -40,6 +41,28 @@ use crate::core_client::{timed_out, total_affected};
 
 /// The error for a cluster operation on a standalone node.
 const NOT_IN_CLUSTER: &str = "this node is not part of a cluster";
+
+impl ConfigNode for Control {
+    fn configs(&self) -> Ref<'_, ConfigStore> {
+        Ref::map(self.settings.state(), MetaState::configs)
+    }
+
+    fn write_config(&self, write: ConfigWrite) -> Pending<Result<ProposalOutcome, ProposalError>> {
+        self.settings.write_config(write, self.committer())
+    }
+
+    fn config_versions(&self, query: VersionQuery) -> Pending<Result<VersionPage, QueryError>> {
+        let deleted = match query.includes_former {
+            true => DeletedNamespaces::default(),
+            false => DeletedNamespaces::of(&self.settings.state()),
+        };
+        Box::pin(Rc::clone(&self.settings).read_history(move |it| it.page(&query, &deleted)))
+    }
+
+    fn config_version(&self, id: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>> {
+        Box::pin(Rc::clone(&self.settings).read_history(move |it| it.version(id)))
+    }
+}
 
 impl admin::AdminNode for Control {
     fn facts(&self) -> NodeFacts {
@@ -198,22 +221,6 @@ impl admin::AdminNode for Control {
         }
     }
 
-    fn write_config(&self, write: ConfigWrite) -> Pending<Result<ProposalOutcome, ProposalError>> {
-        self.settings.write_config(write, self.committer())
-    }
-
-    fn config_versions(&self, query: VersionQuery) -> Pending<Result<VersionPage, QueryError>> {
-        let deleted = match query.includes_former {
-            true => DeletedNamespaces::default(),
-            false => DeletedNamespaces::of(&self.meta()),
-        };
-        Box::pin(Rc::clone(&self.settings).read_history(move |it| it.page(&query, &deleted)))
-    }
-
-    fn config_version(&self, id: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>> {
-        Box::pin(Rc::clone(&self.settings).read_history(move |it| it.version(id)))
-    }
-
     fn on_setting_refused(&self) {
         self.refused_settings.update(|count| count + 1);
     }
@@ -223,11 +230,6 @@ impl admin::AdminNode for Control {
         let commit = self.committer();
         let result: Pending<_> = match (admitted, command) {
             (Err(why), _) => Box::pin(ready(Err(why))),
-            (Ok(()), MetaCommand::Config(command)) => self.write_config(ConfigWrite::new(
-                command,
-                ConfigAuthor::default(),
-                self.wall_ms(),
-            )),
             (Ok(()), command) if self.meta().wants_upgrade(&command) => {
                 let settings = Rc::clone(&self.settings);
                 Box::pin(async move {

@@ -3,11 +3,15 @@
 
 use std::rc::Rc;
 
-use rollcall_admin::operations::{
-    catalog, config_listens, dns_names, history, overrides, settings,
+use rollcall_admin::catalog;
+use rollcall_admin::config_store::ConfigNode;
+use rollcall_admin::config_store::clients::ClientEditor;
+use rollcall_admin::operations::{dns_names, history, overrides, settings};
+use rollcall_admin::{AdminNode, QueryError, cluster_listens, readiness};
+use rollcall_base::messages::{
+    ClientConfigWrite, ControlRequest, ControlResponse, OverrideRequest,
 };
-use rollcall_admin::{AdminNode, readiness};
-use rollcall_base::messages::{ControlRequest, ControlResponse, OverrideRequest};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Control;
 
@@ -23,31 +27,34 @@ impl Control {
                 respond(catalog::group_names(node, &self.remote_names, of, needed).await?)
             }
             ControlRequest::AskCatalog(request, respond) => {
-                respond(catalog::answer(&*self, &request).await)
+                respond(catalog::answer(self, &request).await)
             }
             ControlRequest::ResolveNames(names, respond) => {
                 let node = Rc::clone(&self);
                 respond(dns_names::resolve(node, &self.remote_names, names).await?)
             }
-            ControlRequest::WriteStored(request, respond) => respond(self.store(*request).await),
+            ControlRequest::WritePersistent(request, respond) => {
+                respond(self.store(*request).await)
+            }
             ControlRequest::WriteConfig(request, respond) => {
-                respond(self.write_for_client(*request).await)
+                let ClientConfigWrite { client, command, kept, memory: _memory } = *request;
+                respond(ClientEditor::new(self, client).write(command, kept).await)
             }
-            ControlRequest::CreateConfigs(caller, entries, respond) => {
-                respond(self.create_for_client(&caller, entries).await)
+            ControlRequest::ImportConfigs(client, entries, on_conflict, respond) => {
+                respond(ClientEditor::new(self, *client).import(entries, on_conflict).await)
             }
-            ControlRequest::RemoveConfigs(caller, keys, respond) => {
-                respond(self.remove_for_client(&caller, keys).await)
+            ControlRequest::RemoveConfigs(client, keys, respond) => {
+                respond(ClientEditor::new(self, *client).remove(keys).await)
             }
             ControlRequest::ListConfigListens(selection, respond) => {
-                respond(config_listens::list(&*self, &selection).await)
+                respond(cluster_listens(&*self, &selection).await)
             }
             ControlRequest::ListConfigVersions(query, respond) => {
-                respond(self.versions_for_client(*query).await)
+                respond(self.config_versions(*query).await.map_err(unavailable))
             }
-            ControlRequest::ReadConfigVersion(id, respond) => {
-                respond(self.version_for_client(id).await)
-            }
+            ControlRequest::ReadConfigVersion(id, respond) => respond(
+                self.config_version(id).await.map(|it| it.map(Box::new)).map_err(unavailable),
+            ),
             ControlRequest::FindClusterPorts(respond) => respond(self.cluster_ports().await),
             ControlRequest::ChangeOverride(request, respond) => {
                 let OverrideRequest { caller, service, address, change } = &*request;
@@ -69,4 +76,8 @@ impl Control {
             ControlRequest::CheckReadiness(respond) => respond(readiness(&*self)),
         })
     }
+}
+
+fn unavailable(error: QueryError) -> Refusal {
+    Refusal::new(RefusalKind::Unavailable, error.to_string())
 }

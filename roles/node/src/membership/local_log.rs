@@ -10,6 +10,7 @@ use std::rc::Rc;
 
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
+use rollcall_meta_core::UnfilteredConfigs;
 use rollcall_meta_core::auth::closed::is_closed;
 use rollcall_meta_core::config_store::ConfigStore;
 

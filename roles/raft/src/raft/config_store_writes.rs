@@ -5,7 +5,7 @@
 
 use openraft::AsyncRuntime;
 use rollcall_meta_core::cluster::{ClusterApplied, ClusterCommand, CommandResult};
-use rollcall_meta_core::{AppliedCommand, MetaCommand};
+use rollcall_meta_core::{AppliedCommand, MetaCommand, UnfilteredConfigs};
 
 use super::network::RaftPeers;
 use super::node::RaftNode;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use openraft::storage::RaftStateMachine;
 use openraft::{AsyncRuntime, EntryPayload, ErrorSubject, ErrorVerb, RaftSnapshotBuilder};
+use rollcall_meta_core::UnfilteredConfigs;
 use rollcall_meta_core::cluster::{ClusterState, CommandResult, EncodedState};
 use rollcall_meta_core::consensus::LocalLog;
 use rollcall_meta_core::limits;

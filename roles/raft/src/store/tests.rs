@@ -10,7 +10,7 @@ use rollcall_meta_core::config_store::{
     ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, DraftChange,
     GrayRule, HistoryCursor,
 };
-use rollcall_meta_core::{Blacklist, OffApp, OffClient, Switch};
+use rollcall_meta_core::{Blacklist, OffApp, OffClient, Switch, UnfilteredConfigs};
 use rollcall_protocol::model::names::DataInfoId;
 use tempfile::TempDir;
 

@@ -4,7 +4,7 @@
 
 use super::help::HelpTopic;
 
-/// One topic per command, apart from those in [`super::release_topics`].
+/// One topic per command, apart from those in [`super::gray_and_draft_topics`].
 pub(super) const TOPICS: &[HelpTopic] = &[
     HelpTopic {
         path: "rollcall",

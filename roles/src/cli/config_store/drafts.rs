@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use rollcall_admin::config_store::record::{self, DEFAULT_GROUP};
-use rollcall_admin::console::figures;
 use rollcall_base::admin_api::drafts::{DraftDescription, DraftList, DraftProposal, DraftSummary};
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::output::{Output, warn};
+use rollcall_console::figures;
 use rollcall_io::clock::Clock;
 use rollcall_meta_core::config_store::{ConfigKey, DEFAULT_NAMESPACE};
 use serde_json::json;

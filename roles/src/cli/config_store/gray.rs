@@ -5,10 +5,10 @@ use std::fmt::Display;
 
 use rollcall_admin::config_store::gray::REPOLL_WAIT;
 use rollcall_admin::config_store::record::{self, ConfigRecord};
-use rollcall_admin::console::figures;
 use rollcall_base::admin_api::config_store::{GrayList, GrayStatus};
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::output::{Output, warn};
+use rollcall_console::figures;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_meta_core::config_store::{BETA, ConfigKey, GrayRule, PERCENTAGE};

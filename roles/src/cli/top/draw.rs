@@ -9,6 +9,8 @@ use ratatui::widgets::{Cell, Paragraph, Row, Table, Wrap};
 use ratatui::{Frame, Terminal};
 use rollcall_base::output::Output;
 use rollcall_base::text::printable::printable;
+use unicode_truncate::UnicodeTruncateStr;
+use unicode_width::UnicodeWidthStr;
 
 use super::view::{SortOrder, TopView};
 
@@ -255,12 +257,10 @@ fn clipped(text: &str) -> String {
 
 /// Shortens a name at its start, because an organization's services share a prefix.
 fn end_of(name: &str, columns: usize) -> String {
-    let length = name.chars().count();
-    if length <= columns {
+    if name.width() <= columns {
         return name.to_owned();
     }
-    let end = name.chars().skip(length + 1 - columns.max(1));
-    std::iter::once('…').chain(end).collect()
+    format!("…{}", name.unicode_truncate_start(columns.saturating_sub(1)).0)
 }
 
 #[cfg(test)]
@@ -290,7 +290,7 @@ mod tests {
             "Rollcall: n1 (a:1) in cluster prod",
             "n2 (b:1) is not responding",
             "100/s registrations",
-            rollcall_admin::console::STAGES[4].0,
+            rollcall_console::STAGES[4].0,
             "publishers 15",
             ", other 5",
             "Core 1  █████░░░░░  50 %",
@@ -339,5 +339,7 @@ mod tests {
         assert_eq!(end_of("com.example.Echo", 16), "com.example.Echo");
         assert_eq!(end_of("com.example.Echo", 5), "…Echo");
         assert_eq!(end_of("com.example.Echo", 0), "…");
+        assert_eq!(end_of("订单服务", 8), "订单服务");
+        assert_eq!(end_of("订单服务", 6), "…服务");
     }
 }

@@ -1,12 +1,12 @@
 //! Computes the texts that `rollcall top` shows from two samples, independently of how they are
 //! drawn.
 
-use rollcall_admin::console::{STAGES, figures};
 use rollcall_base::admin_api::cluster::{NodeLoad, NodeStatus};
 use rollcall_base::admin_api::services::BusyService;
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::http::params::data_info_id;
 use rollcall_cluster::stats::Stats;
+use rollcall_console::{STAGES, figures};
 use rollcall_core::query::contains_ignoring_case;
 use rollcall_protocol::model::names::DataInfoId;
 

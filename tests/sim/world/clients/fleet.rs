@@ -1,13 +1,13 @@
 //! The applications of a world that do not speak Bolt. Each provides one instance and consumes
-//! lists through a model of its SDK, against the production gateway table.
+//! lists through a model of its SDK, against the production virtual connections.
 
 mod admission;
 mod checks;
 mod degraded;
 mod drills;
 mod excuses;
+mod frontend;
 mod full_budget;
-mod gateway;
 mod go;
 mod grpc;
 mod guests;
@@ -37,7 +37,7 @@ use crate::world::cores::ClientInput;
 use crate::world::faults::omissions::OmittedRule;
 use crate::world::nodes::SimWorld;
 use checks::FleetChecks;
-use gateway::Request;
+use frontend::Request;
 use grpc::GrpcState;
 use guests::Guests;
 use http::HttpState;
@@ -48,8 +48,8 @@ use queriers::Queriers;
 use settings::SettingsWriter;
 
 pub(crate) use drills::run_drills;
+pub(in crate::world) use frontend::{FrontendInput, SimFrontend, VirtualSockets};
 pub(crate) use full_budget::run_full_budget;
-pub(in crate::world) use gateway::{GatewayInput, GatewaySockets, SimGateway};
 pub(crate) use refusals::{run_batch_faults, run_partial_refusals, run_refusals};
 pub(in crate::world) use releases::config_key;
 pub(crate) use skewed_move::run_skewed_move;
@@ -259,7 +259,7 @@ impl SimWorld {
         while let Some(index) = self.fleet.blocked.iter().position(|it| it.0 <= self.now.monotonic)
         {
             let (_, target, id) = self.fleet.blocked.remove(index);
-            self.send_to(target, GatewayInput::Writable(id));
+            self.send_to(target, FrontendInput::Writable(id));
         }
         for (app, sdk) in SDKS.into_iter().enumerate() {
             match sdk {
@@ -390,9 +390,9 @@ impl SimWorld {
         self.paused_since(target.node, target.core).map_or(Reach::Answers, |_| Reach::Silent)
     }
 
-    fn send_to(&mut self, target: Target, input: GatewayInput) {
+    fn send_to(&mut self, target: Target, input: FrontendInput) {
         if self.is_alive(target) {
-            self.post(target.node, target.core, ClientInput::Gateway(Box::new(input)));
+            self.post(target.node, target.core, ClientInput::Frontend(Box::new(input)));
         }
     }
 
@@ -411,7 +411,7 @@ impl SimWorld {
         self.log(|| format!("a{app} sends {request:?} as {call:?}"));
         self.fleet.calls.insert(ticket, call);
         let service = self.fleet.services[service].clone();
-        self.send_to(target, GatewayInput::Call { ticket, app, connection, service, request });
+        self.send_to(target, FrontendInput::Call { ticket, app, connection, service, request });
         ticket
     }
 }

@@ -336,7 +336,7 @@ impl SimWorld {
         else {
             return false;
         };
-        self.core_mut(node, core).engine.stored().on_cluster_changed();
+        self.core_mut(node, core).engine.persistent().on_cluster_changed();
         self.inject(node, core, data::Event::Linked(peer));
         true
     }

@@ -185,7 +185,7 @@ impl PublisherContext {
         if (connect_id, stamp, address.port()) != previous {
             flags |= CONNECTION;
             write_number(connect_id.core.0.into(), out);
-            // The highest bit marks a gateway connection.
+            // The highest bit marks a virtual connection.
             write_number(connect_id.slot.rotate_left(1).into(), out);
             write_number(connect_id.generation.into(), out);
             write_difference(stamp, &mut self.stamp, out);

@@ -2,8 +2,8 @@
 
 use super::gray::{USE_RECORDS, change};
 use super::*;
-use crate::FileFormat;
 use crate::cluster::{EncodedState, TableRound};
+use crate::{FileFormat, UnfilteredConfigs};
 
 fn draft_of(author: &str, data_id: &str, content: &str) -> Arc<ConfigEntry> {
     let entry = Arc::unwrap_or_clone(entry(data_id, content));

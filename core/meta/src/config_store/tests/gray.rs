@@ -1,8 +1,8 @@
 //! Tests of gray versions, and of the records that they need.
 
 use super::*;
-use crate::FileFormat;
 use crate::cluster::EncodedState;
+use crate::{FileFormat, UnfilteredConfigs};
 
 pub(super) const USE_RECORDS: MetaCommand =
     MetaCommand::UseRecords(HistoryCursor { history: 7, last_id: 0 });

@@ -1,6 +1,7 @@
 //! Tests of what upgraded settings add: versions, kept attributes and the memory limit.
 
 use super::*;
+use crate::UnfilteredConfigs;
 
 fn upgraded(entries: &[Arc<ConfigEntry>]) -> MetaState {
     let mut state = MetaState::default().with_configs(entries.iter().cloned().collect());

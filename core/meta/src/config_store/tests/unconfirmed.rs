@@ -2,6 +2,7 @@
 
 use super::gray::{USE_RECORDS, beta};
 use super::*;
+use crate::UnfilteredConfigs;
 use crate::cluster::CommandPiece;
 use crate::consensus::LocalLog;
 

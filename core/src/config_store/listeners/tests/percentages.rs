@@ -1,5 +1,6 @@
 //! Tests of what reads and listeners see of percentages and drafts.
 
+use rollcall_meta_core::UnfilteredConfigs;
 use rollcall_meta_core::config_store::{DraftChange, PERCENTAGE, Percent, Review};
 
 use super::*;

@@ -189,7 +189,7 @@ fn moves_do_not_extend_the_delay_of_a_mass_removal() {
 fn put_lease(nodes: &mut TestDataNodes, session: NodeId) -> Holder {
     let mut lease =
         published(session, "p", 1).with_lifetime(Lifetime::Lease((100 * SECOND).into()));
-    lease.holder.connect_id.slot = ConnectId::FIRST_GATEWAY_SLOT;
+    lease.holder.connect_id.slot = ConnectId::FIRST_VIRTUAL_SLOT;
     let holder = lease.holder;
     let put = ToData::Put { data_info_id: id("s"), publisher: Arc::new(lease), token: Token(1) };
     nodes.send(session, A, PeerPayload::ToData(put));
@@ -267,7 +267,7 @@ fn after_an_outage_of_all_sessions_only_a_client_that_is_late_postpones_the_remo
         let register = |nodes: &mut TestDataNodes, session: NodeId, stamp: u32| {
             let mut claim = Publisher { precedence: order(1, stamp), ..published(session, "p", 1) };
             claim.holder.connect_id =
-                ConnectId { core: CoreId(0), slot: ConnectId::FIRST_GATEWAY_SLOT, generation };
+                ConnectId { core: CoreId(0), slot: ConnectId::FIRST_VIRTUAL_SLOT, generation };
             let (data_info_id, publisher) = (id("s"), Arc::new(claim));
             let put = ToData::Put { data_info_id, publisher, token: Token(1) };
             nodes.send(session, A, PeerPayload::ToData(put));

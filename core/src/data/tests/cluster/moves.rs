@@ -200,17 +200,17 @@ fn a_list_is_renewed_if_its_previous_owner_may_have_missed_an_override() {
 #[test]
 fn a_deregistration_takes_effect_with_a_table_that_removes_its_node_and_moves_its_slot() {
     let mut nodes = TestDataNodes::new();
-    let gateway_holder = |node| {
+    let virtual_holder = |node| {
         let holder = published(node, "p", 1).holder;
-        let connect_id = ConnectId { slot: ConnectId::FIRST_GATEWAY_SLOT, ..holder.connect_id };
+        let connect_id = ConnectId { slot: ConnectId::FIRST_VIRTUAL_SLOT, ..holder.connect_id };
         Holder { connect_id, ..holder }
     };
-    let publisher = Arc::new(Publisher { holder: gateway_holder(C), ..published(C, "p", 1) });
+    let publisher = Arc::new(Publisher { holder: virtual_holder(C), ..published(C, "p", 1) });
     let put = ToData::Put { data_info_id: id("s"), publisher, token: Token(1) };
     nodes.send(C, A, PeerPayload::ToData(put));
     // `C` has died, so the client deregisters at `B`.
     let removal = Box::new(Removal {
-        holder: gateway_holder(B),
+        holder: virtual_holder(B),
         precedence: Precedence::UNCLAIMED,
         may_return: false,
         successor: None,

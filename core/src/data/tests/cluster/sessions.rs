@@ -253,7 +253,7 @@ fn only_a_recent_registration_replaces_a_later_one_of_a_lost_node() {
         let wall_ms = i64::try_from(nodes.now.wall_ms).expect("a small number");
         let connect_id = ConnectId {
             core: CoreId(0),
-            slot: ConnectId::FIRST_GATEWAY_SLOT,
+            slot: ConnectId::FIRST_VIRTUAL_SLOT,
             generation: ConnectId::GRPC_GENERATION_BIT,
         };
         for (node, content, timestamp) in [(C, 1, wall_ms), (B, 2, wall_ms - age_ms)] {
@@ -289,7 +289,7 @@ fn a_registration_that_waited_for_a_stall_replaces_only_the_claim_of_a_node_lost
             let publisher = published(node, "p", content);
             let connect_id = ConnectId {
                 core: CoreId(0),
-                slot: ConnectId::FIRST_GATEWAY_SLOT,
+                slot: ConnectId::FIRST_VIRTUAL_SLOT,
                 generation: ConnectId::GRPC_GENERATION_BIT,
             };
             let publisher = Arc::new(Publisher {
@@ -320,7 +320,7 @@ fn a_registration_that_waited_for_a_stall_replaces_only_the_claim_of_a_node_lost
 fn grpc_claim(nodes: &TestDataNodes, session: NodeId, content: i64, ahead_ms: i64) -> Publisher {
     let connect_id = ConnectId {
         core: CoreId(0),
-        slot: ConnectId::FIRST_GATEWAY_SLOT,
+        slot: ConnectId::FIRST_VIRTUAL_SLOT,
         generation: ConnectId::GRPC_GENERATION_BIT,
     };
     let (publisher, wall_ms) = (published(session, "p", content), nodes.now.wall_ms);

@@ -135,9 +135,9 @@ impl PushScheduler {
     ) {
         if let Some((index, _)) = self.find(group_key, register_id) {
             let group = &mut self.groups[index.position()];
-            // A gateway client holds one list for a group. Its further subscribers are queries.
-            let is_gateway = connections.get(group.connection).connect_id.is_gateway();
-            group.awaits_renewal |= !is_gateway || group.subscribers.len() == 1;
+            // A virtual connection holds one list for a group. Its further subscribers are queries.
+            let is_virtual = connections.get(group.connection).connect_id.is_virtual();
+            group.awaits_renewal |= !is_virtual || group.subscribers.len() == 1;
         }
     }
 

@@ -34,7 +34,7 @@ use crate::session::core_message::RequestOrigin;
 /// The ring hash of a batch's service, and the token that it had when it was inserted.
 type BatchKey = (u64, Token);
 
-/// Bounded by the calls of the gateways: each connection has at most one batch for a service.
+/// Bounded by the calls of virtual connections: each connection has at most one batch for a service.
 #[derive(Debug, Default)]
 pub(in crate::session::service_side) struct ProposedBatches {
     batches: BTreeMap<BatchKey, ProposedBatch>,

@@ -50,11 +50,11 @@ impl ClosedConnections {
             return;
         }
         let client = match connection.client_class() {
-            ClientClass::Other if connection.is_gateway() => ClientTimes::GRPC,
+            ClientClass::Other if connection.is_virtual() => ClientTimes::GRPC,
             class => class.times(),
         };
         let period =
-            if connection.is_gateway() { self.period.max(client.grace) } else { self.period };
+            if connection.is_virtual() { self.period.max(client.grace) } else { self.period };
         self.running.insert(now + period, client, connection);
     }
 

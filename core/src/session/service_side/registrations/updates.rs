@@ -34,7 +34,7 @@ impl SessionRegistrations {
         // The node itself changes the health of a lease, and publishes it again when it moves.
         let is_from_node = previous.iter().chain([update]).any(|it| is_overdue_lease(it))
             || !connection.is_grpc() && update.looks_the_same_as(active);
-        connection.is_gateway()
+        connection.is_virtual()
             && !self.graces.contains(connection)
             && !is_from_node
             && update.precedence.version == active.precedence.version

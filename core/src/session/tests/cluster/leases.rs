@@ -50,7 +50,7 @@ fn only_a_deregistration_hides_the_older_claim_of_another_node() {
 
 #[test]
 fn a_connected_grpc_instance_is_raised_above_a_tombstone_after_its_node_rejoins() {
-    let (slot, generation) = (ConnectId::FIRST_GATEWAY_SLOT, ConnectId::GRPC_GENERATION_BIT);
+    let (slot, generation) = (ConnectId::FIRST_VIRTUAL_SLOT, ConnectId::GRPC_GENERATION_BIT);
     let mut fixture =
         ClusterFixture::publishing_on(ConnectId { core: CoreId(0), slot, generation });
     fixture.confirm();
@@ -73,7 +73,7 @@ fn a_connected_grpc_instance_is_raised_above_a_tombstone_after_its_node_rejoins(
 
 #[test]
 fn a_late_resend_of_a_lease_deregistration_spares_later_claims() {
-    let slot = ConnectId::FIRST_GATEWAY_SLOT;
+    let slot = ConnectId::FIRST_VIRTUAL_SLOT;
     let dated = Precedence::unversioned_at(NOW.wall_ms);
     let cases = [
         (0, 1, Precedence::UNCLAIMED),

@@ -62,7 +62,9 @@ impl TestCluster {
             let session = SessionOptions { memory: budget_of(node), ..SessionOptions::default() };
             let setup = TestSetup { cores: 1, incarnation, session, list_bytes_max };
             let mut engine = setup.engine(node, 0);
-            engine.stored().load(ListingOptions { zone: ZONE.into(), ..ListingOptions::default() });
+            engine
+                .persistent()
+                .load(ListingOptions { zone: ZONE.into(), ..ListingOptions::default() });
             engine
         });
         let mut cluster = Self {
@@ -80,7 +82,7 @@ impl TestCluster {
     }
 
     pub(super) fn open_grpc(&mut self, node: NodeId) -> Client {
-        self.open_with(node, ConnectId::FIRST_GATEWAY_SLOT, ConnectId::GRPC_GENERATION_BIT)
+        self.open_with(node, ConnectId::FIRST_VIRTUAL_SLOT, ConnectId::GRPC_GENERATION_BIT)
     }
 
     fn open_with(&mut self, node: NodeId, first_slot: u32, generation: u32) -> Client {
@@ -111,7 +113,7 @@ impl TestCluster {
         self.register(client, id, version, None);
     }
 
-    /// Removes a registration as the gateway does.
+    /// Removes a registration as a virtual connection does.
     pub(super) fn deregister(&mut self, client: Client, id: &str) {
         let request = ClientRequest::Deregister(registration_info(SERVICE, id, 1, ZONE));
         self.send(client.0, request_event(client.1, request));
@@ -146,10 +148,10 @@ impl TestCluster {
             ProbePolicy { networks: ProbeNetworks::default(), cluster: ClusterPorts::default() };
         let mut senders = BTreeSet::new();
         for &node in nodes {
-            self.nodes.engine(node).stored().run_round(None);
-            self.nodes.engine(node).stored().poll();
+            self.nodes.engine(node).persistent().run_round(None);
+            self.nodes.engine(node).persistent().poll();
             for _ in 0..limits::NACOS_HEALTH_CHECK_THRESHOLD {
-                let mut stored = self.nodes.engine(node).stored();
+                let mut stored = self.nodes.engine(node).persistent();
                 stored.run_round(Some(&policy));
                 for effect in stored.poll() {
                     if let ListingEffect::Probe(probe) = effect {

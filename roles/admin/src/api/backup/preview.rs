@@ -19,7 +19,7 @@ use crate::operations::access::{checks, effects};
 use crate::operations::settings;
 
 /// `POST /api/operators/preview`: what `POST /api/operators` would change for the same request.
-pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let mut backup = super::parse(call)?;
     if !backup.configs.is_empty() {
         let why = "has config entries; preview them with /api/configs/import?onConflict=overwrite&dryRun=true, and restore=true for drafts";

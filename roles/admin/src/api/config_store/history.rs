@@ -12,21 +12,21 @@ use rollcall_meta_core::config_store::{EntrySummary, VersionSummary};
 use super::{check_change, check_key_parameters, editor, limit_in, success, write_entry};
 use crate::api::{ApiCall, chunked};
 use crate::auth::audit::with_detail;
+use crate::config_store::ScopedConfigs;
 use crate::config_store::rollback::Rollback;
 use crate::config_store::versions::{self, VersionSearch};
-use crate::node::AdminNode;
 use crate::operations::settings;
 
 const DEFAULT_LIMIT: usize = 100;
 
 /// `GET /api/config/history?namespace=&group=&dataId=&named=&deleted=&below=&limit=`.
-pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn list(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["named", "deleted", "below", "limit"])?;
     let limit = limit_in(&call.params, DEFAULT_LIMIT, limits::CONFIG_VERSIONS_PAGE_MAX)?;
-    let search = VersionSearch::from_params(node, &call.params).await?;
-    search.check(&call.configs)?;
-    let is_stale = search.below.is_none() && settings::may_be_stale(node).await;
-    let found = search.run(node, &call.configs, limit).await?;
+    let search = VersionSearch::from_params(configs, &call.params).await?;
+    search.check(configs)?;
+    let is_stale = search.below.is_none() && settings::may_be_stale(&*call.node).await;
+    let found = search.run(configs, limit).await?;
     chunked::respond(async move |out| {
         let summary =
             |side: &EntrySummary| ContentSummary { md5: side.md5.clone(), bytes: side.bytes };
@@ -44,14 +44,14 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
 }
 
 /// `GET /api/config/version?namespace=&group=&dataId=&version=`.
-pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn show(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["version"])?;
-    let key = versions::key_in(node, &call.params).await?;
+    let key = versions::key_in(configs, &call.params).await?;
     let id = versions::id_in(&call.params, "version")?;
-    call.configs.check_read(&key)?;
-    let is_applied = id.is_some_and(|id| id <= versions::last_id(node));
-    let is_stale = !is_applied && settings::may_be_stale(node).await;
-    let loaded = versions::load(node, &call.configs, &key, id).await?;
+    configs.check_read(&key)?;
+    let is_applied = id.is_some_and(|id| id <= versions::last_id(configs));
+    let is_stale = !is_applied && settings::may_be_stale(&*call.node).await;
+    let loaded = versions::load(configs, &key, id).await?;
     chunked::respond(async move |out| {
         let version = &loaded.version;
         out.open_object(&describe(&version.summary()));
@@ -70,14 +70,11 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
 }
 
 /// `POST /api/config/rollback?namespace=&group=&dataId=&version=&before=&ifMd5=&ifAbsent=`.
-pub(crate) async fn roll_back(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn roll_back(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_change(call, &["version", "before", "ifMd5", "ifAbsent"])?;
-    let rollback = Rollback::from_params(node, &call.params).await?;
-    let (target, is_changed) = rollback.perform(&editor(node, call)?).await?;
-    let warnings = super::warnings_of(node, call, std::slice::from_ref(&target.entry)).await;
+    let rollback = Rollback::from_params(configs, &call.params).await?;
+    let (target, is_changed) = rollback.perform(&editor(call)?).await?;
+    let warnings = super::warnings_of(call, std::slice::from_ref(&target.entry)).await;
     let data = EntryRollback {
         version: target.id,
         before: target.is_before,

@@ -131,7 +131,7 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// Rate-limited warnings about clients that cannot reach this node.
 #[derive(Debug)]
-pub(crate) struct DiscoveryWarnings {
+pub struct DiscoveryWarnings {
     empty: LogLimiter,
     unparsable: LogLimiter,
 }

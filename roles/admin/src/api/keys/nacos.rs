@@ -40,7 +40,7 @@ struct ImportedUser {
 
 /// `POST /api/access/import?anyway=&dryRun=`: creates or updates the key of a Nacos user. As in
 /// Nacos, tokens outlive a change of the hash.
-pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let body = params::json_body(call.headers(), &call.request.body)?;
     let user: ImportedUser = serde_json::from_value(body).map_err(|_| ApiError::Body {
         why: "must have name and passwordHash, and may have the role may and the lists publish, subscribe, readConfig and writeConfig".to_owned(),
@@ -127,17 +127,14 @@ async fn leave_to_first_user(
 }
 
 /// `GET /api/access/nacos-tokens`.
-pub(crate) async fn show_tokens(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn show_tokens(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let until_ms = NacosTokens::find(&node.meta()).map(|it| it.until_ms);
     let is_accepted = until_ms.is_some_and(|it| node.wall_ms() < it);
     reply::json(&TokenAcceptance { accepted: is_accepted, until_ms })
 }
 
 /// `POST /api/access/nacos-tokens/accept?untilMs=&forMs=` with `secretKey` in the body.
-pub(crate) async fn accept_tokens(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub async fn accept_tokens(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let text = input::secret(call, "secretKey")?.ok_or(ApiError::missing("secretKey"))?;
     let until_ms = input::until_ms(call, node.wall_ms())?;
     let tokens = NacosTokens::new(&text, until_ms);
@@ -163,7 +160,7 @@ pub(crate) async fn accept_tokens(
 }
 
 /// `POST /api/access/nacos-tokens/refuse`: removes the signing key.
-pub(crate) async fn refuse_tokens(
+pub async fn refuse_tokens(
     node: &dyn AdminNode,
     call: &ApiCall,
     request: KeyRequest,

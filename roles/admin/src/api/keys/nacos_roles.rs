@@ -19,7 +19,7 @@ use crate::node::AdminNode;
 use crate::operations::access::{AccessError, AccessWriter, plan};
 
 /// `POST /api/access/roles/import?anyway=&dryRun=`.
-pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let body = params::json_body(call.headers(), &call.request.body)?;
     let request: RoleImport = serde_json::from_value(body).map_err(|_| ApiError::Body {
         why: "must have name, and may have permissions, members, nacos3 and removed".to_owned(),

@@ -13,7 +13,7 @@ use crate::operations::access::{self, AccessChange, AccessError, AccessOutcome};
 
 /// A change of a user or a role. Each takes `dryRun` and `anyway` too.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum UserRequest {
+pub enum UserRequest {
     /// `name`, any number of `role`, and `password` in the body.
     AddUser,
     /// `name`.
@@ -31,7 +31,7 @@ pub(crate) enum UserRequest {
 }
 
 /// `/api/access/roles`.
-pub(crate) async fn list_roles(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+pub async fn list_roles(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let meta = node.meta();
     let roles = meta.roles().iter().map(|(name, role)| {
         let RolePermissions { patterns, may, nacos } = &role.permissions;
@@ -49,7 +49,7 @@ pub(crate) async fn list_roles(node: &dyn AdminNode, _: &ApiCall) -> HttpRespons
     reply::json(&Vec::from_iter(roles))
 }
 
-pub(crate) async fn change(
+pub async fn change(
     node: &dyn AdminNode,
     call: &ApiCall,
     request: UserRequest,

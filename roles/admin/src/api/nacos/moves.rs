@@ -23,7 +23,7 @@ use crate::queries::peers::{ask, peer_queries};
 
 /// Which clients to move to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NacosMove {
+pub enum NacosMove {
     /// Those above a given count.
     DownTo,
     /// One client.
@@ -38,7 +38,7 @@ peer_queries! {
 }
 
 /// `reloadCurrent`, `reloadClient` and `smartReloadCluster`.
-pub(crate) async fn move_clients(
+pub async fn move_clients(
     node: &dyn AdminNode,
     call: &ApiCall,
     which: NacosMove,
@@ -141,7 +141,7 @@ async fn balance_cluster(node: &dyn AdminNode, cluster: &ClusterFacts, tolerance
 }
 
 /// Answers the query of a node that balances clients, as JSON.
-pub(crate) async fn answer(node: &dyn AdminNode, query: BalanceQuery) -> Option<Vec<u8>> {
+pub async fn answer(node: &dyn AdminNode, query: BalanceQuery) -> Option<Vec<u8>> {
     match query {
         BalanceQuery::Transfer(transfers) => {
             let clients = gather::counts(node).await.ok()?.connections;

@@ -9,7 +9,7 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 const LINES_MAX: usize = 5;
 
 /// The warnings about replacing `ordinary` with `proposed`. It reads both contents, so it can be slow.
-pub(crate) fn warnings(ordinary: Option<&ConfigEntry>, proposed: &ConfigEntry) -> Vec<String> {
+pub fn warnings(ordinary: Option<&ConfigEntry>, proposed: &ConfigEntry) -> Vec<String> {
     let old = ordinary.map_or("", |it| it.content());
     let mut warnings = Vec::from_iter(invisible_characters(old, proposed.content()));
     if ordinary.is_some_and(|it| !it.data_key().is_empty()) && proposed.data_key().is_empty() {

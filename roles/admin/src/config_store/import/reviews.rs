@@ -5,12 +5,11 @@ use rollcall_meta_core::auth::AdminRole;
 use rollcall_meta_core::config_store::{ConfigAuthor, ConfigCommand, ConfigRefusal, ConfigWrite};
 
 use super::CheckedImport;
-use crate::config_store::invalid;
 use crate::config_store::record::ConfigRecord;
-use crate::node::AdminNode;
+use crate::config_store::{ScopedConfigs, invalid};
 
 /// Refuses drafts and removes approvals, for an import that is no restore.
-pub(crate) fn exclude(records: &mut [ConfigRecord]) -> Result<(), ApiError> {
+pub fn exclude(records: &mut [ConfigRecord]) -> Result<(), ApiError> {
     for (record, number) in records.iter_mut().zip(1_usize..) {
         if record.draft.is_some() {
             return Err(invalid(format!(
@@ -23,13 +22,14 @@ pub(crate) fn exclude(records: &mut [ConfigRecord]) -> Result<(), ApiError> {
 }
 
 /// Checks that the caller may restore drafts and approvals.
-pub(crate) fn check_restore(role: AdminRole) -> Result<(), ApiError> {
+pub fn check_restore(role: AdminRole) -> Result<(), ApiError> {
     let why = "restoring drafts and approvals needs the admin token or the role administer";
     (role == AdminRole::Administer).then_some(()).ok_or(ApiError::Forbidden { why })
 }
 
 /// A warning if the drafts of a batch would exceed a limit of drafts.
-pub(crate) fn limit_warning(node: &dyn AdminNode, import: &CheckedImport) -> Option<String> {
+pub fn limit_warning(configs: &ScopedConfigs, import: &CheckedImport) -> Option<String> {
+    let node = &configs.node;
     let mut entries = import.taken();
     entries.retain(|it| it.draft().is_some());
     let put = ConfigCommand::PutAll { entries, overwrite: true };

@@ -9,23 +9,21 @@ use rollcall_base::admin_api::import_report::ImportAction::{
 };
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_meta_core::MetaRefusal;
 use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigCondition, ConfigEntry, ConfigRefusal, ConfigWrite, KeptAttributes,
     in_batches,
 };
 
-use super::{CheckedImport, Consent, conflict, decide};
+use super::{CheckedImport, Consent, conflict};
 use crate::config_store::ConfigEditor;
-use crate::node::split_refusal;
+use crate::config_store::editor::WriteError;
 use crate::operations::settings;
 
-pub(super) struct ImportWriter<'a> {
+pub(in crate::config_store) struct ImportWriter<'a> {
     editor: &'a ConfigEditor<'a>,
     import: &'a mut CheckedImport,
-    consent: Consent,
     edits_left: usize,
-    stored: usize,
+    stored: Vec<Arc<ConfigEntry>>,
 }
 
 /// An entry that is not written yet.
@@ -37,20 +35,21 @@ struct PlannedWrite {
 }
 
 impl<'a> ImportWriter<'a> {
-    pub(super) fn new(
+    pub(in crate::config_store) fn new(
         editor: &'a ConfigEditor<'a>,
         import: &'a mut CheckedImport,
-        consent: Consent,
     ) -> Self {
-        let edits_left = match consent {
+        let edits_left = match import.consent {
             Consent::Preview => limits::CONFIG_IMPORT_EDITS_MAX,
-            Consent::Policy => 0,
+            Consent::Policy | Consent::Nacos => 0,
         };
-        Self { editor, import, consent, edits_left, stored: 0 }
+        Self { editor, import, edits_left, stored: Vec::new() }
     }
 
-    /// An error says how many entries were stored before it.
-    pub(super) async fn run(mut self) -> Result<(), ApiError> {
+    /// Returns the entries that were stored, also before an error.
+    pub(in crate::config_store) async fn run(
+        mut self,
+    ) -> (Vec<Arc<ConfigEntry>>, Result<(), WriteError>) {
         let CheckedImport { entries, report, store, .. } = &*self.import;
         let is_written = |index: &usize| matches!(report.actions[*index], Create | Overwrite);
         let planned = (0..entries.len())
@@ -58,22 +57,17 @@ impl<'a> ImportWriter<'a> {
             .map(|index| PlannedWrite { index, seen: store.counterpart(&entries[index]).cloned() });
         let planned = Vec::from_iter(planned);
         let batches = in_batches(planned.iter().map(|it| Arc::clone(&entries[it.index])));
-        let (total, mut planned) = (planned.len(), planned.into_iter());
+        let mut planned = planned.into_iter();
         for batch in batches {
-            let result = self.write_batch(planned.by_ref().take(batch.len()).collect()).await;
-            result.map_err(|mut error| {
-                if let ApiError::Conflict { why } | ApiError::Unavailable { why } = &mut error
-                    && self.stored > 0
-                {
-                    *why += &format!("; {} of {total} entries were stored", self.stored);
-                }
-                error
-            })?;
+            if let Err(error) = self.write_batch(planned.by_ref().take(batch.len()).collect()).await
+            {
+                return (self.stored, Err(error));
+            }
         }
-        Ok(())
+        (self.stored, Ok(()))
     }
 
-    async fn write_batch(&mut self, mut planned: Vec<PlannedWrite>) -> Result<(), ApiError> {
+    async fn write_batch(&mut self, mut planned: Vec<PlannedWrite>) -> Result<(), WriteError> {
         for attempt in 1..=limits::CONFIG_IMPORT_ATTEMPTS_MAX {
             let current = self.compare_again(planned)?;
             planned = self.commit(current, attempt == limits::CONFIG_IMPORT_ATTEMPTS_MAX).await?;
@@ -83,14 +77,14 @@ impl<'a> ImportWriter<'a> {
             settings::require_current(self.editor.node).await?;
         }
         match self.compare_again(planned)?.first() {
-            Some(write) => Err(changed(&self.import.entries[write.index])),
+            Some(write) => Err(changed(&self.import.entries[write.index]).into()),
             None => Ok(()),
         }
     }
 
     /// Decides again about the entries that have changed, and returns those that are still to be written.
     fn compare_again(&mut self, planned: Vec<PlannedWrite>) -> Result<Vec<PlannedWrite>, ApiError> {
-        let (store, rights) = (self.editor.node.meta().configs().clone(), self.editor.rights);
+        let (store, rights) = (self.editor.node.configs().clone(), self.editor.configs);
         let mut remaining = Vec::new();
         for PlannedWrite { index, seen } in planned {
             let entry = &self.import.entries[index];
@@ -103,10 +97,11 @@ impl<'a> ImportWriter<'a> {
                 remaining.push(PlannedWrite { index, seen });
                 continue;
             }
-            let action = decide(rights, current, entry, self.import.on_conflict);
+            let action = self.import.decide(rights, current, entry);
             match action {
                 Unchanged | Skip => {}
-                _ if self.consent == Consent::Preview => return Err(changed(entry)),
+                Abort if self.import.consent == Consent::Nacos => {}
+                _ if self.import.consent == Consent::Preview => return Err(changed(entry)),
                 Abort => return Err(ApiError::Conflict { why: conflict(rights, entry) }),
                 Create | Overwrite => {
                     remaining.push(PlannedWrite { index, seen: current.cloned() })
@@ -122,21 +117,18 @@ impl<'a> ImportWriter<'a> {
         &mut self,
         planned: Vec<PlannedWrite>,
         is_last_attempt: bool,
-    ) -> Result<Vec<PlannedWrite>, ApiError> {
-        let (node, rights) = (self.editor.node, self.editor.rights);
-        let queued = planned.iter().map(|it| node.write_config(self.write(it, is_last_attempt)));
+    ) -> Result<Vec<PlannedWrite>, WriteError> {
+        let editor = self.editor;
+        let queued = planned.iter().map(|it| editor.queue(self.write(it, is_last_attempt)));
         let (queued, mut conflicts, mut result) = (Vec::from_iter(queued), Vec::new(), Ok(()));
         for (write, pending) in planned.into_iter().zip(queued) {
-            let may_read = rights.may_read(self.import.entries[write.index].key());
-            match split_refusal(pending.await) {
-                Ok(Ok(outcome)) if may_read && outcome.applied.changed_configs() == 0 => {
+            let entry = &self.import.entries[write.index];
+            match pending.await {
+                Ok(0) if editor.configs.may_read(entry.key()) => {
                     self.import.report.actions[write.index] = Unchanged;
                 }
-                Ok(Ok(_)) => self.stored += 1,
-                Ok(Err(MetaRefusal::Config(ConfigRefusal::Conflict))) => conflicts.push(write),
-                Ok(Err(refusal)) => {
-                    result = result.and(Err(ApiError::Conflict { why: refusal.to_string() }));
-                }
+                Ok(_) => self.stored.push(Arc::clone(entry)),
+                Err(WriteError::Refused(ConfigRefusal::Conflict)) => conflicts.push(write),
                 Err(error) => result = result.and(Err(error)),
             }
         }
@@ -148,8 +140,12 @@ impl<'a> ImportWriter<'a> {
         let mut expected = ConfigCondition::still(planned.seen.as_deref());
         let (mut kept, mut seen) = (KeptAttributes::default(), None);
         match &planned.seen {
+            _ if self.import.consent == Consent::Nacos && self.import.on_conflict == Overwrite => {
+                expected = ConfigCondition::Any;
+                (kept.app, kept.tags) = (entry.app().is_empty(), entry.tags().is_empty());
+            }
             // The policy allows replacing any content, and a busy entry must not fail the import.
-            Some(_) if is_last_attempt && self.consent == Consent::Policy => {
+            Some(_) if is_last_attempt && self.import.consent == Consent::Policy => {
                 expected = ConfigCondition::Any;
             }
             Some(current) => {
@@ -162,8 +158,7 @@ impl<'a> ImportWriter<'a> {
             None => {}
         }
         let put = ConfigCommand::Put { entry, expected };
-        let write = ConfigWrite::new(put, self.editor.author.clone(), self.editor.node.wall_ms());
-        ConfigWrite { seen, ..write.keeping(kept) }
+        ConfigWrite { seen, ..self.editor.write(put).keeping(kept) }
     }
 }
 

@@ -12,12 +12,12 @@ const CONTEXT_BYTES: usize = 60;
 pub(super) struct SoughtText(String);
 
 /// The first match in an entry, with the parts of its line around it.
-pub(crate) struct Excerpt {
+pub struct Excerpt {
     /// Empty for the ordinary version.
-    pub(crate) gray_name: String,
-    pub(crate) before: String,
-    pub(crate) matched: String,
-    pub(crate) after: String,
+    pub gray_name: String,
+    pub before: String,
+    pub matched: String,
+    pub after: String,
 }
 
 impl SoughtText {

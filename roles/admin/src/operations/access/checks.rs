@@ -65,7 +65,7 @@ pub(crate) async fn obstacle(
 }
 
 /// Checks the commands of one step.
-pub(crate) fn check(
+pub fn check(
     node: &dyn AdminNode,
     commands: &[MetaCommand],
     anyway: bool,

@@ -226,7 +226,7 @@ pub(super) fn edited_key(name: &str, value: Option<&str>) -> Option<AccessKey> {
 }
 
 /// The clients that the commands would cut off. Commands that only widen access ask no node.
-pub(crate) async fn cut_offs(
+pub async fn cut_offs(
     node: &dyn AdminNode,
     access: &AccessPolicy,
     commands: &[MetaCommand],

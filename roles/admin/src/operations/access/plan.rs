@@ -90,7 +90,7 @@ fn put_changed_role(meta: &MetaState, name: &str, mut role: AccessRole) -> Plan 
     put_role(meta, name, &role)
 }
 
-pub(crate) fn remove(meta: &MetaState, data_info_id: DataInfoId) -> MetaCommand {
+pub fn remove(meta: &MetaState, data_info_id: DataInfoId) -> MetaCommand {
     let version = meta.provided(&data_info_id).map_or(0, |it| it.version);
     MetaCommand::Remove { data_info_id, version }
 }

@@ -95,7 +95,7 @@ pub(crate) fn enclose(
 }
 
 /// Shows that a restore is still running, although it commits no key.
-pub(crate) async fn renew(node: &dyn AdminNode) {
+pub async fn renew(node: &dyn AdminNode) {
     let data_info_id = AccessKey::id(ANONYMOUS);
     let value = node.meta().value(&data_info_id).map(Into::into);
     let version = version(&node.meta());

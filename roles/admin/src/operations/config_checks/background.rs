@@ -47,14 +47,14 @@ fn release(queue: &'static LocalKey<WorkQueue>, permit: LargeResponsePermit) {
     drop((permit, queue.with(|it| it.waiting.take())));
 }
 
-pub(crate) async fn run<T: Send + 'static>(
+pub async fn run<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
     run_in(&PAGES, work).await
 }
 
 /// Like [`run`], for reading uploaded files. That can take long, so only other uploads wait for it.
-pub(crate) async fn run_upload<T: Send + 'static>(
+pub async fn run_upload<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
     run_in(&UPLOADS, work).await

@@ -29,10 +29,10 @@ enum Finding {
 }
 
 /// A message for the author of some content.
-pub(crate) struct SyntaxWarning {
+pub struct SyntaxWarning {
     text: String,
     /// The line of the error, from 1. `None` if the content was not checked.
-    pub(crate) line: Option<usize>,
+    pub line: Option<usize>,
 }
 
 impl fmt::Display for SyntaxWarning {
@@ -44,12 +44,12 @@ impl fmt::Display for SyntaxWarning {
 type Checker = fn(&str) -> Result<(), Finding>;
 
 /// The settings of a thread whose stack is large enough for any check.
-pub(super) fn thread_builder() -> thread::Builder {
+pub(crate) fn thread_builder() -> thread::Builder {
     thread::Builder::new().stack_size(limits::SYNTAX_STACK_BYTES)
 }
 
 /// The format of an entry's content. Encrypted content has none.
-pub(crate) fn kind_of(entry: &ConfigEntry) -> &str {
+pub fn kind_of(entry: &ConfigEntry) -> &str {
     match entry.kind() {
         _ if !entry.data_key().is_empty() => "",
         // SDKs publish with the type `text`, and applications go by the extension.
@@ -59,17 +59,17 @@ pub(crate) fn kind_of(entry: &ConfigEntry) -> &str {
 }
 
 /// Whether there is a check for the format of an entry.
-pub(super) fn has_check(entry: &ConfigEntry) -> bool {
+pub(crate) fn has_check(entry: &ConfigEntry) -> bool {
     checker(kind_of(entry)).is_some()
 }
 
 /// Whether an entry's content is known to have an error. It blocks.
-pub(super) fn is_broken(entry: &ConfigEntry) -> bool {
+pub(crate) fn is_broken(entry: &ConfigEntry) -> bool {
     matches!(check(kind_of(entry), entry.content()), Err(Finding::Broken { .. }))
 }
 
 /// The warning about an entry's content, if there is one. Call it only in `background::run`.
-pub(crate) fn warning(entry: &ConfigEntry) -> Option<SyntaxWarning> {
+pub fn warning(entry: &ConfigEntry) -> Option<SyntaxWarning> {
     let kind = kind_of(entry);
     let name = kind.to_uppercase();
     let (text, line) = match check(kind, entry.content()).err()? {

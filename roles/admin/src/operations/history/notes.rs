@@ -26,7 +26,7 @@ peer_queries! {
 const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Runs the handler of a route. If it can remove publishers, records who has called it.
-pub(crate) async fn attributed(
+pub async fn attributed(
     node: &dyn AdminNode,
     path: &str,
     removal_cause: Option<Cause>,

@@ -43,7 +43,7 @@ struct Subscriber {
 }
 
 /// `GET /api/subscribers?service=&group=&instanceId=&address=&app=&limit=`.
-pub(crate) async fn list(node: &dyn AdminNode, params: &Params) -> Result<HttpResponse, ApiError> {
+pub async fn list(node: &dyn AdminNode, params: &Params) -> Result<HttpResponse, ApiError> {
     let filter = parse_filter(params, node.wall_ms())?;
     let local = async { list_here(node, &filter).await.ok_or(()) };
     let results = survey_cluster(node, Subscribers(filter.clone()), local).await;

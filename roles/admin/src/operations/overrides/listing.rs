@@ -56,7 +56,7 @@ pub(super) async fn occupancy(
 }
 
 /// The publishers of a service. With an address, the result has at least those of that instance.
-pub(crate) async fn publishers(
+pub async fn publishers(
     node: &dyn AdminNode,
     service: &DataInfoId,
     address: Option<&InstanceAddress>,
@@ -157,7 +157,7 @@ async fn has_local_room(node: &dyn AdminNode, service: &DataInfoId, bytes: usize
 }
 
 /// Answers another node's query.
-pub(crate) async fn answer(node: &dyn AdminNode, query: OverrideQuery) -> Option<Vec<u8>> {
+pub async fn answer(node: &dyn AdminNode, query: OverrideQuery) -> Option<Vec<u8>> {
     Some(match query {
         OverrideQuery::Occupancy(service, address, metadata_bytes) => {
             encode(&local_occupancy(node, &service, &address, metadata_bytes).await)

@@ -14,7 +14,7 @@ use crate::queries::gather::large_response_busy;
 
 /// The timers of one read.
 pub(crate) struct Pacer<'a> {
-    pub(crate) node: &'a dyn AdminNode,
+    pub node: &'a dyn AdminNode,
     until: Instant,
     yielded_at: Cell<Instant>,
 }
@@ -47,7 +47,7 @@ impl<'a> Pacer<'a> {
 }
 
 /// Bounds the memory of a result that is collected before it is sent.
-pub(crate) struct ResultBudget<'a> {
+pub struct ResultBudget<'a> {
     node: &'a dyn AdminNode,
     bytes: usize,
     permit: Option<LargeResponsePermit>,
@@ -56,7 +56,7 @@ pub(crate) struct ResultBudget<'a> {
 }
 
 impl<'a> ResultBudget<'a> {
-    pub(crate) fn new(node: &'a dyn AdminNode) -> Self {
+    pub fn new(node: &'a dyn AdminNode) -> Self {
         Self {
             node,
             bytes: 0,
@@ -67,7 +67,7 @@ impl<'a> ResultBudget<'a> {
     }
 
     /// Accounts for one more row with this much text.
-    pub(crate) fn add(&mut self, text_bytes: usize) -> Result<(), QueryError> {
+    pub fn add(&mut self, text_bytes: usize) -> Result<(), QueryError> {
         self.bytes += text_bytes + limits::LISTING_ROW_BYTES;
         if self.bytes > limits::LISTING_LARGE_BYTES && self.permit.is_none() {
             self.permit = self.node.large_response_permit();

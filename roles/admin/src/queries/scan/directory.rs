@@ -45,9 +45,9 @@ impl PagedQuery for Names {
 /// The first services of a namespace or group.
 pub(crate) struct FirstNames {
     /// The number of all matching services, including those after the first.
-    pub(crate) count: usize,
+    pub count: usize,
     /// Each service, and whether it has publishers.
-    pub(crate) names: BTreeMap<ByName, bool>,
+    pub names: BTreeMap<ByName, bool>,
 }
 
 /// Finds at least the first `query.names_max` services, among those of the query and the `created` ones.

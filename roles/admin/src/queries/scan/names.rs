@@ -28,12 +28,12 @@ pub(crate) enum ServiceKind {
 /// Selects services. `None` matches everything.
 #[derive(Default)]
 pub(crate) struct NameScan<'a> {
-    pub(crate) instance_id: Option<&'a str>,
-    pub(crate) group: Option<&'a str>,
-    pub(crate) kind: ServiceKind,
+    pub instance_id: Option<&'a str>,
+    pub group: Option<&'a str>,
+    pub kind: ServiceKind,
     pub(crate) is_wanted: Option<&'a dyn Fn(&DataInfoId) -> bool>,
     /// Services of other data centers, which are listed like created ones.
-    pub(crate) remote: Option<&'a BTreeSet<DataInfoId>>,
+    pub remote: Option<&'a BTreeSet<DataInfoId>>,
     /// The number of names that are enough. Later services are counted without asking `is_wanted`.
     pub(crate) needed: Option<usize>,
 }

@@ -40,7 +40,7 @@ pub(super) trait Table {
 
 /// Some rows of a node. The names and the order of the fields are part of the link protocol.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Page<R> {
+pub struct Page<R> {
     pub(super) rows: Vec<R>,
     /// The start of the next page, or `None` after the last.
     pub(super) next: Option<ScanPosition>,

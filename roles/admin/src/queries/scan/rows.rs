@@ -18,7 +18,7 @@ use crate::peer_query::{ScanRequest, ScanTable};
 
 /// A row of any table.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum ScanRow {
+pub enum ScanRow {
     Datum(DatumRow),
     Subscribed(SubscribedRow),
     /// A registration, with an alias of its id.
@@ -47,7 +47,7 @@ fn id_bytes(id: &DataInfoId) -> usize {
 }
 
 /// Reads one page, for this node or for another.
-pub(crate) async fn read(
+pub async fn read(
     node: &dyn AdminNode,
     request: &ScanRequest,
 ) -> Result<Page<ScanRow>, QueryError> {

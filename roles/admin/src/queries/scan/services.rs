@@ -56,12 +56,12 @@ impl PagedQuery for StoredPage {
 /// A pass over the services that have publishers.
 pub(crate) struct ServiceScan<'a, F> {
     pub(crate) pacer: &'a Pacer<'a>,
-    pub(crate) filter: ScanFilter,
+    pub filter: ScanFilter,
     pub(crate) is_wanted: &'a dyn Fn(&DataInfoId) -> bool,
     /// Which instances `reduce` gets. With `None`, only names are read.
-    pub(crate) instances: Option<Visibility>,
+    pub instances: Option<Visibility>,
     /// Turns the instances of a service into what is kept of them. It may run twice for a service.
-    pub(crate) reduce: F,
+    pub reduce: F,
 }
 
 /// The services that one node has returned so far.
@@ -147,7 +147,7 @@ impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> ServiceSca
 }
 
 /// Reads a service that is too large for one message.
-pub(crate) async fn paged_publishers(
+pub async fn paged_publishers(
     node: &dyn AdminNode,
     service: &DataInfoId,
 ) -> Result<Vec<Arc<Publisher>>, Refusal> {
@@ -198,7 +198,7 @@ pub(crate) async fn has_all_slots(node: &dyn AdminNode, peers: &[NodeId]) -> boo
 }
 
 /// The instances that a Nacos client would get if all were enabled.
-pub(crate) fn listed(visibility: Visibility, instances: Vec<EffectiveInstance>) -> Vec<Instance> {
+pub fn listed(visibility: Visibility, instances: Vec<EffectiveInstance>) -> Vec<Instance> {
     let seen = instances.into_iter().filter_map(|it| it.seen_by(visibility, true));
     let listed = listed_instances(seen.collect());
     listed.into_iter().map(|it| it.instance).collect()

@@ -17,7 +17,7 @@ use crate::queries::copies::lacking_slots;
 pub(super) type StoredRow = (DataInfoId, Option<Arc<Publisher>>);
 
 /// Reads one page, for this node or for another.
-pub(crate) async fn read(
+pub async fn read(
     node: &dyn AdminNode,
     request: &PageRequest,
 ) -> Result<Page<StoredRow>, QueryError> {

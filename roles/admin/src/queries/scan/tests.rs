@@ -10,10 +10,9 @@ use rollcall_protocol::nacos::{Instance, Visibility};
 use rollcall_protocol::refusal::Refusal;
 
 use super::*;
-use crate::fake::{self, FakeCore, FakeNode};
+use crate::fake::{self, FakeCore, FakeNode, run_ready};
 use crate::node::ClusterFacts;
 use crate::peer_query::{RowFilter, ScanFilter, ScanTable};
-use crate::tests::run_ready;
 
 const SERVICES: usize = 24;
 /// The instances of each service, which do not fit on one page.
@@ -51,7 +50,7 @@ fn member(number: u64, owners: [u64; 4]) -> FakeNode {
 fn beside(peer: Option<FakeNode>) -> Rc<FakeNode> {
     let node = member(1, OWNERS);
     if let Some(peer) = peer {
-        node.peer.replace(Some(Rc::new(Rc::new(peer))));
+        node.peer.replace(Some(Rc::new(peer)));
     }
     Rc::new(node)
 }
@@ -63,7 +62,7 @@ fn failing_halfway() -> FakeNode {
 /// Checks that every service has all its instances once, from the expected node of its slot.
 fn assert_services_come_from(node: &Rc<FakeNode>, sources: [u64; 4]) {
     let scan = ServiceScan {
-        pacer: &Pacer::new(node),
+        pacer: &Pacer::new(&**node),
         filter: ScanFilter::default(),
         is_wanted: &|_| true,
         instances: Some(Visibility::default()),
@@ -100,7 +99,7 @@ fn only_the_slot_that_an_owner_has_lost_is_read_again() {
 #[test]
 fn a_search_keeps_the_rows_of_a_failing_peer_and_does_not_ask_it_again() {
     let node = beside(Some(failing_halfway()));
-    let mut scan = ClusterScan::new(&node);
+    let mut scan = ClusterScan::new(&*node);
     let rows = SERVICES * INSTANCES;
 
     for rows_of_peer in [rows / 2, 0] {

@@ -25,7 +25,7 @@ struct NodeReports {
 }
 
 /// The reports of all cores of this node. The queries are sent before the future is polled.
-pub(crate) fn local_reports(
+pub fn local_reports(
     node: &dyn AdminNode,
 ) -> impl Future<Output = Result<Vec<CenterReport>, QueryError>> + use<> {
     let facts = node.facts();
@@ -45,9 +45,7 @@ pub(crate) fn local_reports(
 }
 
 /// The health of each data center that is in use. The queries are sent before the future is polled.
-pub(crate) fn gather(
-    node: &dyn AdminNode,
-) -> impl Future<Output = BTreeMap<Name, CenterHealth>> + use<> {
+pub fn gather(node: &dyn AdminNode) -> impl Future<Output = BTreeMap<Name, CenterHealth>> + use<> {
     let centers = Center::in_use(&node.meta());
     let others = ask_all(node, |it| it.roles.session && !centers.is_empty(), CentersQuery);
     let own = node.facts().roles.session.then(|| local_reports(node));
@@ -67,7 +65,7 @@ pub(crate) fn gather(
 }
 
 /// One line for each data center that has a problem.
-pub(crate) fn problem_lines(all: &BTreeMap<Name, CenterHealth>) -> Vec<String> {
+pub fn problem_lines(all: &BTreeMap<Name, CenterHealth>) -> Vec<String> {
     let lines = all.iter().filter_map(|(name, health)| {
         let notices = health.notices();
         let more = if notices.len() > 1 { "; `rollcall center list` shows more" } else { "" };
@@ -77,7 +75,7 @@ pub(crate) fn problem_lines(all: &BTreeMap<Name, CenterHealth>) -> Vec<String> {
 }
 
 /// The state of a data center on one core.
-pub(crate) fn state(report: &CenterReport) -> CenterState {
+pub fn state(report: &CenterReport) -> CenterState {
     let has_problem = report.problem.is_some() || report.refused > 0 || report.stale > 0;
     match (report.is_connected, has_problem) {
         (true, false) => CenterState::Current,

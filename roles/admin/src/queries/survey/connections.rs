@@ -13,15 +13,15 @@ use crate::queries::gather::{deadline, for_each};
 
 /// The matching connections of one node.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct ConnectionMatches {
+pub struct ConnectionMatches {
     /// The total number of matches.
-    pub(crate) count: u64,
-    pub(crate) first: FirstRows<SocketAddr, ConnectionRow>,
+    pub count: u64,
+    pub first: FirstRows<SocketAddr, ConnectionRow>,
 }
 
 impl ConnectionFilter {
     /// Selects all connections from `ip`, or those of `app` if it is not empty.
-    pub(crate) fn at(ip: IpAddr, app: &str) -> Self {
+    pub fn at(ip: IpAddr, app: &str) -> Self {
         Self {
             address: ip.to_string(),
             app: match app {
@@ -51,11 +51,11 @@ impl ConnectionFilter {
 }
 
 /// Searches this node's connections.
-pub(crate) async fn local_connections(
+pub async fn local_connections(
     node: &dyn AdminNode,
     filter: &ConnectionFilter,
 ) -> Result<ConnectionMatches, QueryError> {
-    let mut connected = ConnectionMatches { count: 0, first: FirstRows::new() };
+    let mut connected = ConnectionMatches { count: 0, first: FirstRows::default() };
     let query = |after| Query::Connections { address: None, after };
     for_each(node, deadline(node), query, async |row: ConnectionRow| {
         if filter.matches(&row) {

@@ -31,7 +31,7 @@ peer_queries! {
 
 /// The clients that a change cuts off.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct CutOffs {
+pub struct CutOffs {
     count: u64,
     /// Those with the most harmful losses.
     named: BTreeSet<CutOff>,

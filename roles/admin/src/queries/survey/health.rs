@@ -20,7 +20,7 @@ peer_queries! {
 
 /// Selects services by how many of their instances are healthy and online.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HealthFilter {
+pub enum HealthFilter {
     /// Not all of them. This includes [`Self::Down`].
     Unhealthy,
     /// None, which is also true of a service that has only subscribers.
@@ -30,7 +30,7 @@ pub(crate) enum HealthFilter {
 
 impl HealthFilter {
     /// The value of the parameter `health`.
-    pub(crate) fn as_str(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Unhealthy => "unhealthy",
             Self::Down => "down",

@@ -23,7 +23,7 @@ peer_queries! {
 }
 
 /// Listeners are sorted by state and address. A page starts after such a position.
-pub(crate) type ListenerPosition = (ListenerState, SocketAddr);
+pub type ListenerPosition = (ListenerState, SocketAddr);
 
 /// The number of listeners, and a sample that takes one query to each core.
 pub(crate) async fn cluster_listeners(node: &dyn AdminNode, key: &ConfigKey) -> ClusterListeners {

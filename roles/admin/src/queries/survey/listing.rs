@@ -26,23 +26,23 @@ const PROVIDER_CHARS_MAX: usize = 100;
 
 /// Selects and orders services. An empty field matches everything.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ServiceSearch {
+pub struct ServiceSearch {
     /// The whole name.
-    pub(crate) service: String,
+    pub service: String,
     /// A case-insensitive substring of the name.
-    pub(crate) named: String,
-    pub(crate) instance_id: String,
+    pub named: String,
+    pub instance_id: String,
     pub group: String,
     /// An address that a provider has published, or from which it registered.
-    pub(crate) address: String,
-    pub(crate) health: Option<HealthFilter>,
-    pub(crate) order: ServiceOrder,
-    pub(crate) is_reversed: bool,
+    pub address: String,
+    pub health: Option<HealthFilter>,
+    pub order: ServiceOrder,
+    pub is_reversed: bool,
 }
 
 /// Names and health ascend, and numbers and times descend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ServiceOrder {
+pub enum ServiceOrder {
     #[default]
     Name,
     Health,
@@ -53,7 +53,7 @@ pub(crate) enum ServiceOrder {
 
 impl ServiceOrder {
     /// The value of the parameter `sort`.
-    pub(crate) fn as_str(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Name => "name",
             Self::Health => "health",
@@ -75,11 +75,11 @@ impl ServiceOrder {
 
 impl ServiceSearch {
     /// Whether the search counts the instances of every service.
-    pub(crate) fn needs_health(&self) -> bool {
+    pub fn needs_health(&self) -> bool {
         self.health.is_some() || self.order == ServiceOrder::Health
     }
 
-    pub(crate) fn from_params(params: &Params) -> Result<Self, ApiError> {
+    pub fn from_params(params: &Params) -> Result<Self, ApiError> {
         let text = |name| params.value(name).unwrap_or_default().to_owned();
         let order = params.value("sort").map(ServiceOrder::parse).transpose()?;
         Ok(Self {
@@ -110,13 +110,13 @@ impl ServiceSearch {
 
 /// A service that has publishers or subscribers.
 #[derive(Clone)]
-pub(crate) struct FoundService {
-    pub(crate) id: DataInfoId,
-    pub(crate) summary: ServiceSummary,
+pub struct FoundService {
+    pub id: DataInfoId,
+    pub summary: ServiceSummary,
     /// Some of the published values that a search by address found.
-    pub(crate) providers: Vec<String>,
+    pub providers: Vec<String>,
     /// The data centers to which it has failed over.
-    pub(crate) centers: Vec<Name>,
+    pub centers: Vec<Name>,
 }
 
 impl FoundService {
@@ -134,22 +134,19 @@ impl FoundService {
 }
 
 /// The result of a search.
-pub(crate) struct ServiceListing<'a> {
-    pub(crate) services: Vec<FoundService>,
-    pub(crate) totals: ServiceTotals,
+pub struct ServiceListing<'a> {
+    pub services: Vec<FoundService>,
+    pub totals: ServiceTotals,
     /// The number of services in each namespace and group, whichever of them the search selects.
-    pub(crate) namespaces: BTreeMap<String, u64>,
-    pub(crate) groups: BTreeMap<String, u64>,
+    pub namespaces: BTreeMap<String, u64>,
+    pub groups: BTreeMap<String, u64>,
     /// The nodes whose services or subscribers may be missing.
-    pub(crate) silent: Vec<NodeRecord>,
+    pub silent: Vec<NodeRecord>,
     budget: ResultBudget<'a>,
 }
 
 impl<'a> ServiceListing<'a> {
-    pub(crate) async fn find(
-        node: &'a dyn AdminNode,
-        search: &ServiceSearch,
-    ) -> Result<Self, QueryError> {
+    pub async fn find(node: &'a dyn AdminNode, search: &ServiceSearch) -> Result<Self, QueryError> {
         let mut listing = Self {
             services: Vec::new(),
             totals: ServiceTotals::default(),
@@ -306,7 +303,7 @@ impl<'a> ServiceListing<'a> {
 }
 
 /// Fills in the health of services.
-pub(crate) async fn count_instances(
+pub async fn count_instances(
     node: &dyn AdminNode,
     services: &mut [FoundService],
     silent: &mut Vec<NodeRecord>,

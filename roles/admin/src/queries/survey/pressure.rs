@@ -16,16 +16,16 @@ peer_queries! {
 
 /// The reports of this node and of the members that sent one.
 #[derive(Default)]
-pub(crate) struct ClusterPressure {
+pub struct ClusterPressure {
     /// Empty on a standalone node.
-    pub(crate) by_node: BTreeMap<NodeId, NodePressure>,
+    pub by_node: BTreeMap<NodeId, NodePressure>,
     /// One sentence for each limit of each node.
-    pub(crate) notices: Vec<String>,
+    pub notices: Vec<String>,
 }
 
 impl ClusterPressure {
     /// The queries are sent before the future is polled.
-    pub(crate) fn gather(node: &dyn AdminNode) -> impl Future<Output = Self> {
+    pub fn gather(node: &dyn AdminNode) -> impl Future<Output = Self> {
         let others = ask_all(node, |_| true, PressureQuery);
         async move {
             let (mut all, own) = (Self::default(), node.facts().pressure);

@@ -31,20 +31,20 @@ const STRING_CHARS_MAX: usize = 300;
 
 /// A service across the cluster. The node with the newest list supplies its publishers, and the
 /// subscribers of the nodes follow each other.
-pub(crate) struct ClusterService<'a> {
+pub struct ClusterService<'a> {
     node: &'a dyn AdminNode,
     id: &'a DataInfoId,
     results: SurveyResults<ServiceDetail>,
     /// The index of the result with the newest list.
     newest: Option<usize>,
-    pub(crate) version: i64,
-    pub(crate) publishers: u64,
-    pub(crate) subscribers: u64,
+    pub version: i64,
+    pub publishers: u64,
+    pub subscribers: u64,
 }
 
 impl<'a> ClusterService<'a> {
     /// Asks every node for its counts and its first rows.
-    pub(crate) async fn find(node: &'a dyn AdminNode, id: &'a DataInfoId) -> Self {
+    pub async fn find(node: &'a dyn AdminNode, id: &'a DataInfoId) -> Self {
         let results = survey_cluster(node, Detail(id.clone()), local_service(node, id, 0)).await;
         let mut whole =
             Self { node, id, results, newest: None, version: 0, publishers: 0, subscribers: 0 };
@@ -60,18 +60,18 @@ impl<'a> ClusterService<'a> {
     }
 
     /// The nodes whose rows may be missing.
-    pub(crate) fn unresponsive(&self) -> &[Name] {
+    pub fn unresponsive(&self) -> &[Name] {
         &self.results.unresponsive
     }
 
-    pub(crate) fn row_count(&self, side: RegistrationSide) -> usize {
+    pub fn row_count(&self, side: RegistrationSide) -> usize {
         (0..self.results.by_node.len())
             .map(|index| self.row_count_at(index, side))
             .fold(0, usize::saturating_add)
     }
 
     /// The rows of one page. A node is asked again only if the page lies beyond its first rows.
-    pub(crate) async fn rows(
+    pub async fn rows(
         &mut self,
         side: RegistrationSide,
         mut page: Range<usize>,
@@ -114,11 +114,11 @@ impl<'a> ClusterService<'a> {
 /// One node's view of a service.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct ServiceDetail {
-    pub(crate) version: i64,
-    pub(crate) publishers: u64,
+    pub version: i64,
+    pub publishers: u64,
     /// Up to [`limits::CONSOLE_REGISTRATIONS_MAX`] of the publishers.
-    pub(crate) listed: Vec<Registrant>,
-    pub(crate) subscribers: u64,
+    pub listed: Vec<Registrant>,
+    pub subscribers: u64,
     pub(crate) consumers: Vec<Registrant>,
 }
 
@@ -134,16 +134,16 @@ impl ServiceDetail {
 /// A publisher or subscriber. The registration id is omitted, because it is enough to cancel the
 /// registration.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Registrant {
-    pub(crate) address: SocketAddr,
-    pub(crate) app: Option<Name>,
-    pub(crate) zone: Option<Name>,
-    pub(crate) since_ms: i64,
+pub struct Registrant {
+    pub address: SocketAddr,
+    pub app: Option<Name>,
+    pub zone: Option<Name>,
+    pub since_ms: i64,
     /// The published strings, or the subscription's scope.
-    pub(crate) says: Vec<String>,
-    pub(crate) unsaid: usize,
+    pub says: Vec<String>,
+    pub unsaid: usize,
     /// The version that a subscriber has acknowledged, and when.
-    pub(crate) acknowledged: Option<(i64, u64)>,
+    pub acknowledged: Option<(i64, u64)>,
 }
 
 impl Registrant {

@@ -11,25 +11,25 @@ use crate::queries::gather::for_each;
 
 /// A row of the service list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ServiceSummary {
-    pub(crate) publishers: u64,
-    pub(crate) version: i64,
-    pub(crate) clients: u64,
+pub struct ServiceSummary {
+    pub publishers: u64,
+    pub version: i64,
+    pub clients: u64,
     /// `None` if the instances were not counted.
-    pub(crate) health: Option<HealthCounts>,
+    pub health: Option<HealthCounts>,
 }
 
 /// The instances of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct HealthCounts {
-    pub(crate) instances: u64,
+pub struct HealthCounts {
+    pub instances: u64,
     /// Those that are both healthy and enabled.
-    pub(crate) healthy: u64,
+    pub healthy: u64,
 }
 
 impl HealthCounts {
     /// Whether the service has instances, and all are healthy.
-    pub(crate) fn is_whole(self) -> bool {
+    pub fn is_whole(self) -> bool {
         self.healthy >= self.instances.max(1)
     }
 
@@ -43,7 +43,7 @@ impl HealthCounts {
 
 impl ServiceSummary {
     /// `None` if the instances were not counted, or if no published value is an address.
-    pub(crate) fn known_health(&self) -> Option<HealthCounts> {
+    pub fn known_health(&self) -> Option<HealthCounts> {
         let counted = self.health.filter(|it| it.instances > 0);
         counted.or((self.publishers == 0).then(HealthCounts::default))
     }

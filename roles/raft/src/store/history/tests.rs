@@ -6,7 +6,7 @@ use rollcall_meta_core::cluster::{ClusterCommand, ClusterState};
 use rollcall_meta_core::config_store::{
     Approval, ConfigAttributes, ConfigAuthor, ConfigEntry, ConfigKey, ConfigStore, GrayRule, Review,
 };
-use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_meta_core::{MetaCommand, MetaState, UnfilteredConfigs};
 
 use super::*;
 use crate::store::SettingsStore;

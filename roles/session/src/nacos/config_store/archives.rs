@@ -5,16 +5,16 @@ mod report;
 use std::collections::BTreeSet;
 
 use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
+use rollcall_base::admin_api::import_report::ImportAction;
 use rollcall_base::config::redaction::redact_echo;
 use rollcall_base::config_store::archive::ExportFormat;
 use rollcall_base::http::reply;
 use rollcall_base::http::time::utc;
 use rollcall_core::access::Protocol;
-use rollcall_core::config_store::{ConfigFilter, ConfigSearch, ImportPolicy, entry_id};
+use rollcall_core::config_store::{ConfigFilter, ConfigSearch, entry_id};
 use rollcall_io::clock::Clock;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::ConfigKey;
-use rollcall_meta_core::namespaces;
 use rollcall_protocol::http::parameters::number;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
@@ -22,9 +22,10 @@ use super::ConfigStoreHandler;
 use super::lists::ALL;
 use super::parameters::{group_parameter, header, namespace, text};
 use super::responses::uncached;
-use crate::gateway::{ImportFailure, ImportOutcome, ImportUpload, off_core};
+use crate::config_store::{ImportFailure, ImportOutcome, ImportUpload};
 use crate::nacos::http::{RoutedRequest, malformed};
 use crate::nacos::versions::ApiVersion;
+use crate::transfers::off_core;
 
 /// Nacos's codes for a file with invalid metadata, one that cannot be parsed, and one without entries.
 const INVALID_METADATA: u32 = 100_002;
@@ -51,14 +52,11 @@ impl ConfigStoreHandler {
         };
         let search = ConfigSearch::new(ConfigFilter { is_blur: true, ..filter })?;
         let is_selected = |key: &ConfigKey| ids.is_empty() || ids.contains(&entry_id(key));
-        let entries =
-            self.gateway.search_configs(request.caller, &search, is_selected, ALL).await?.entries;
-        let [first, last] =
-            [entries.first(), entries.last()].map(|it| it.map(|it| it.key().namespace()));
-        if first != last {
+        let found = self.configs.search_configs(request.caller, &search, is_selected, ALL).await?;
+        if found.has_several_namespaces() {
             return Err(malformed("parameter ids names entries of several namespaces"));
         }
-        let body = self.gateway.export_configs(request.caller, entries, format).await?;
+        let body = self.configs.export_configs(request.caller, found, format).await?;
         let mut response = uncached(reply::typed_body("application/zip", body));
         let time: String = utc(Clock::now().wall_ms)
             .chars()
@@ -79,11 +77,11 @@ impl ConfigStoreHandler {
         let upload = ImportUpload {
             content_type: header(request, "content-type").unwrap_or_default().into(),
             body: request.http.body.clone(),
-            namespace: checked(namespaces::resolve(&self.gateway.configs(), given))?.to_owned(),
+            namespace: checked(self.configs.resolve_namespace(given))?.to_owned(),
             policy: policy(request)?,
         };
         let failure = |code, refusal: Refusal| self.failure(request, code, &refusal);
-        let (result, outcome) = match self.gateway.import_configs(request.caller, upload).await {
+        let (result, outcome) = match self.configs.import_configs(request.caller, upload).await {
             Err(ImportFailure::Refused(refusal)) if refusal.kind == RefusalKind::Malformed => {
                 (failure(UNPARSABLE, refusal), None)
             }
@@ -115,7 +113,7 @@ impl ConfigStoreHandler {
         code: u32,
         refusal: &Refusal,
     ) -> (u32, String) {
-        self.gateway.refuse(Protocol::NacosHttp, request.caller.peer, refusal);
+        self.auth.refuse(Protocol::NacosHttp, request.caller.peer, refusal);
         (code, redact_echo(&refusal.message))
     }
 
@@ -136,10 +134,13 @@ pub(super) fn ids(request: &RoutedRequest<'_>) -> Result<BTreeSet<u64>, Refusal>
     ids.map(|it| number("ids", it)).collect::<Result<_, _>>().map_err(malformed)
 }
 
-pub(super) fn policy(request: &RoutedRequest<'_>) -> Result<ImportPolicy, Refusal> {
-    let policy =
-        request.form.value("policy").map_or(Some(ImportPolicy::Abort), ImportPolicy::parse);
-    policy.ok_or_else(|| malformed("parameter policy must be ABORT, SKIP or OVERWRITE"))
+pub(super) fn policy(request: &RoutedRequest<'_>) -> Result<ImportAction, Refusal> {
+    match &*request.form.value("policy").unwrap_or("abort").to_ascii_lowercase() {
+        "abort" => Ok(ImportAction::Abort),
+        "skip" => Ok(ImportAction::Skip),
+        "overwrite" => Ok(ImportAction::Overwrite),
+        _ => Err(malformed("parameter policy must be ABORT, SKIP or OVERWRITE")),
+    }
 }
 
 /// Refuses what cannot be the name of one namespace.

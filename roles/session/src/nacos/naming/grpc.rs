@@ -2,7 +2,7 @@
 
 use hyper::HeaderMap;
 use rollcall_core::access::{Caller, Grant};
-use rollcall_core::persistent::StoredChange;
+use rollcall_core::persistent::PersistentUpdate;
 use rollcall_meta_core::auth::Permission;
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::nacos::request::RequestedService;
@@ -46,12 +46,12 @@ impl NamingHandler {
             self.check_registration(&persistent.service, instances, false)?;
         }
         let change = match is_removal {
-            true => StoredChange::Deregister(persistent),
-            false => StoredChange::Register(persistent),
+            true => PersistentUpdate::Deregister(persistent),
+            false => PersistentUpdate::Register(persistent),
         };
-        let is_local =
-            !connection.is_forwarded.get() && self.gateway.is_local(&HeaderMap::new(), caller.peer);
-        self.gateway.store(caller, is_local, change).await
+        let is_local = !connection.is_forwarded.get()
+            && self.shared.auth.policy.is_local(&HeaderMap::new(), caller.peer);
+        self.shared.instances.store(caller, is_local, change).await
     }
 
     pub(in crate::nacos) fn subscribe(

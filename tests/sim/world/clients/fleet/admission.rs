@@ -8,10 +8,10 @@ use rollcall_protocol::nacos::failure::CallType;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use rollcall_protocol::support::address_key::AddressKey;
 
-use super::gateway::{GatewayInput, address_of};
+use super::frontend::{FrontendInput, address_of};
 use super::{CallKind, Delivery, Fleet, SDKS, Sdk};
 
-impl GatewayInput {
+impl FrontendInput {
     pub(in crate::world) fn grpc_service(&self) -> Option<&DataInfoId> {
         match self {
             Self::Call { app, service, .. } if SDKS.get(*app)?.is_grpc() => Some(service),
@@ -24,10 +24,10 @@ impl Fleet {
     /// Classifies a call as the front ends do. Heartbeats, health checks and queriers bypass admission control.
     pub(in crate::world) fn traits_of(
         &self,
-        input: &GatewayInput,
+        input: &FrontendInput,
         bytes: usize,
     ) -> Option<RequestTraits> {
-        let GatewayInput::Call { ticket, .. } = input else {
+        let FrontendInput::Call { ticket, .. } = input else {
             return None;
         };
         let call = self.calls.get(ticket)?;
@@ -60,8 +60,8 @@ impl Fleet {
     }
 
     /// Responds to a call that admission control has refused.
-    pub(in crate::world) fn shed(&mut self, input: &GatewayInput) {
-        if let GatewayInput::Call { ticket, .. } = *input {
+    pub(in crate::world) fn shed(&mut self, input: &FrontendInput) {
+        if let FrontendInput::Call { ticket, .. } = *input {
             let refusal = Refusal::new(RefusalKind::Busy, OVERLOADED);
             self.inbox.push(Delivery::Response(ticket, Err(refusal), DatumVersion::UNKNOWN));
         }

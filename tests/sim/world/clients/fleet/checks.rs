@@ -366,7 +366,7 @@ impl SimWorld {
             return Err(format!("a call gets no response: {call:?}"));
         }
         let workers = self.processes.iter().flatten().flat_map(|it| &it.workers);
-        let mut clients = workers.flat_map(|it| it.gateway.table.lease_clients());
+        let mut clients = workers.flat_map(|it| it.frontend.table.lease_clients());
         let mut seen = BTreeSet::new();
         // The lease of a guest moves to its home whenever that has room, also without a fault.
         let twice = clients.find(|&it| !seen.insert(it) && !is_guest(it));

@@ -115,7 +115,7 @@ impl SimWorld {
         }
         let cores = self.processes[node].iter().flat_map(|it| &it.workers);
         cores
-            .flat_map(|it| it.gateway.table.lease_clients())
+            .flat_map(|it| it.frontend.table.lease_clients())
             .any(|client| self.is_subject_of(app, client.subject()))
     }
 

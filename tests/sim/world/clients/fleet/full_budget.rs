@@ -7,7 +7,7 @@ use rollcall_core::virtual_connections::CallResult;
 use rollcall_protocol::nacos::Instance;
 use rollcall_protocol::support::tables::Seed;
 
-use super::gateway::Request;
+use super::frontend::Request;
 use super::provider::Intent;
 use super::{CallKind, OpenCall, SDKS, SERVICES, Sdk};
 use crate::world::TICK;

@@ -9,7 +9,7 @@ use rollcall_protocol::machine::Instant;
 use rollcall_protocol::nacos::failure::{CallType, FailureForm};
 use rollcall_protocol::refusal::RefusalKind;
 
-use super::gateway::Request;
+use super::frontend::Request;
 use super::grpc::GrpcState;
 use super::lists::InstanceList;
 use super::{CallKind, SDKS, SERVICES, Sdk};

@@ -13,7 +13,7 @@ use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::refusal::RefusalKind;
 
-use super::gateway::{GatewayInput, Request};
+use super::frontend::{FrontendInput, Request};
 use super::go::GoState;
 use super::lists::InstanceList;
 use super::python::{self, PythonState};
@@ -131,7 +131,7 @@ impl SimWorld {
         match reach {
             Reach::Answers if now.since(state.heard_at) >= HEALTH_CHECK_INTERVAL => {
                 state.heard_at = now;
-                self.send_to(target, GatewayInput::HealthCheck(id));
+                self.send_to(target, FrontendInput::HealthCheck(id));
             }
             Reach::Answers => {}
             Reach::Silent if now.since(state.heard_at) < state.patience => {}
@@ -139,7 +139,7 @@ impl SimWorld {
                 state.wire = None;
                 // Silence is noticed by a health check, so Python needs no further one.
                 state.python.node.take_if(|_| reach == Reach::Silent);
-                self.send_to(target, GatewayInput::Close(id));
+                self.send_to(target, FrontendInput::Close(id));
             }
         }
     }
@@ -150,7 +150,7 @@ impl SimWorld {
         if state.wire.take_if(|it| *it == (from, id)).is_some() {
             state.server = to + self.processes.len() - 1;
             self.coverage.redirects += 1;
-            self.send_to(from, GatewayInput::Close(id));
+            self.send_to(from, FrontendInput::Close(id));
         }
     }
 
@@ -164,7 +164,7 @@ impl SimWorld {
         let (node, pause) =
             (state.server % nodes, RECONNECT_PAUSE * (state.failed_connects / nodes as u32 + 1));
         let dialed = self.dial_node(node).and_then(|it| {
-            let is_refused = self.gateway(node, it.core).table.refuses_connections(now);
+            let is_refused = self.frontend(node, it.core).table.refuses_connections(now);
             if is_refused { Err(Reach::Resets) } else { Ok(it) }
         });
         let target = match dialed {
@@ -297,6 +297,6 @@ impl SimWorld {
             self.check_config_step(app, content.0);
             self.fleet.apps[app].grpc.config = content;
         }
-        self.send_to(target, GatewayInput::Listen(id, self.fleet.apps[app].grpc.config.1.clone()));
+        self.send_to(target, FrontendInput::Listen(id, self.fleet.apps[app].grpc.config.1.clone()));
     }
 }

@@ -21,7 +21,7 @@ use rollcall_protocol::model::names::{ConnectId, DataInfoId};
 use rollcall_protocol::nacos::{Instance, NacosService};
 
 use super::checks::{GRACE_TIME, SETTLE_TIME};
-use super::gateway::{GatewayInput, GatewaySockets};
+use super::frontend::{FrontendInput, VirtualSockets};
 use super::{Reach, Target};
 use crate::world::bolt::BoltPeer;
 use crate::world::clients::declared;
@@ -55,7 +55,7 @@ pub(super) struct Guests {
     version: i64,
 }
 
-/// A registration of a guest at a gateway.
+/// A registration of a guest at a front end.
 pub(in crate::world) enum GuestCall {
     Grpc(ConnectId),
     /// The lease with this number.
@@ -81,7 +81,7 @@ fn guest_service() -> DataInfoId {
 }
 
 impl GuestCall {
-    pub(super) fn start(self, table: &mut VirtualConnections<GatewaySockets>) {
+    pub(super) fn start(self, table: &mut VirtualConnections<VirtualSockets>) {
         let caller = Caller::new(Some(principal(GUEST_KEY)), ADDRESS, Protocol::V1);
         let service = guest_service();
         match self {
@@ -175,7 +175,7 @@ impl SimWorld {
         self.register_bolt_guest(target);
         self.register_grpc_guest(target);
         for number in 0..=self.processes.len() * LEASES_PER_NODE_MAX {
-            self.send_to(target, GatewayInput::Guest(GuestCall::Lease(number)));
+            self.send_to(target, FrontendInput::Guest(GuestCall::Lease(number)));
         }
     }
 
@@ -205,13 +205,16 @@ impl SimWorld {
 
     fn register_grpc_guest(&mut self, fallback: Target) {
         let is_open = |&(at, id): &(Target, ConnectId)| {
-            self.is_alive(at) && self.core(at.node, at.core).gateway.table.is_open(id)
+            self.is_alive(at) && self.core(at.node, at.core).frontend.table.is_open(id)
         };
         let (target, id) = self.fleet.guests.grpc.filter(is_open).unwrap_or_else(|| {
-            (fallback, self.gateway(fallback.node, fallback.core).table.open_grpc(ADDRESS, ADDRESS))
+            (
+                fallback,
+                self.frontend(fallback.node, fallback.core).table.open_grpc(ADDRESS, ADDRESS),
+            )
         });
         self.fleet.guests.grpc = Some((target, id));
-        self.send_to(target, GatewayInput::Guest(GuestCall::Grpc(id)));
+        self.send_to(target, FrontendInput::Guest(GuestCall::Grpc(id)));
     }
 
     pub(super) fn on_guest_response(&mut self, result: &CallResult) {

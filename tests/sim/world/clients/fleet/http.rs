@@ -11,7 +11,7 @@ use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::ConnectId;
 
 use super::excuses::LeaseDates;
-use super::gateway::{GatewayInput, Request};
+use super::frontend::{FrontendInput, Request};
 use super::lists::InstanceList;
 use super::provider::Intent;
 use super::{CallKind, OpenCall, Reach, SDKS, SERVICES, Sdk, Target};
@@ -218,7 +218,7 @@ impl SimWorld {
             (Err(_), ..) => {
                 call.connection
                     .into_iter()
-                    .for_each(|id| self.send_to(call.target, GatewayInput::Close(id)));
+                    .for_each(|id| self.send_to(call.target, FrontendInput::Close(id)));
                 return self.try_next_server(app, index, Duration::ZERO);
             }
             (Ok(Reply::Lease(LeaseReply::Unknown)), CallKind::Heartbeat, _) => {

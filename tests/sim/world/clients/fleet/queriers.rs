@@ -21,7 +21,7 @@ use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::nacos::Instance;
 
 use super::checks::SETTLE_TIME;
-use super::gateway::{GatewayInput, Request, address_of};
+use super::frontend::{FrontendInput, Request, address_of};
 use super::lists::InstanceList;
 use super::{Reach, Target};
 use crate::world::nodes::SimWorld;
@@ -89,7 +89,7 @@ impl SimWorld {
     fn begin_querier_round(&mut self) {
         let previous = std::mem::take(&mut self.fleet.queriers);
         for (target, id) in previous.connections {
-            self.send_to(target, GatewayInput::Close(id));
+            self.send_to(target, FrontendInput::Close(id));
         }
         let (rounds, count) = (previous.rounds + 1, self.processes.len());
         let (mut connections, peer) = (Vec::new(), address_of(APP, 4_000));
@@ -97,7 +97,7 @@ impl SimWorld {
             if let Some(at) =
                 self.dial_node(node).ok().filter(|&it| self.reach(it) == Reach::Answers)
             {
-                connections.push((at, self.gateway(node, at.core).table.open_grpc(peer, peer)));
+                connections.push((at, self.frontend(node, at.core).table.open_grpc(peer, peer)));
             }
         }
         let (began_at, calls_made) = (self.now.monotonic, previous.calls_made);
@@ -137,7 +137,7 @@ impl SimWorld {
         let service = queriers.service();
         self.send_to(
             at,
-            GatewayInput::Call { ticket, app: APP, connection: Some(id), service, request },
+            FrontendInput::Call { ticket, app: APP, connection: Some(id), service, request },
         );
     }
 
@@ -174,7 +174,7 @@ impl SimWorld {
             return;
         };
         let (at, id) = queriers.connections[0];
-        let is_alive = self.is_alive(at) && self.core(at.node, at.core).gateway.table.is_open(id);
+        let is_alive = self.is_alive(at) && self.core(at.node, at.core).frontend.table.is_open(id);
         let fault_at = if is_reread { checks.disturbed_at } else { checks.unstable_at };
         let is_due = is_alive
             && queriers.began_at > fault_at + SETTLE_TIME

@@ -16,7 +16,7 @@ use rollcall_protocol::nacos::Instance;
 use rollcall_protocol::refusal::RefusalKind;
 use rollcall_protocol::support::tables::Seed;
 
-use super::gateway::{GatewayInput, address_of};
+use super::frontend::{FrontendInput, address_of};
 use super::{Delivery, Target};
 use crate::world::nodes::SimWorld;
 use crate::world::{Scenario, TICK};
@@ -102,7 +102,7 @@ fn run_rounds(seed: u64, source: BatchSource) -> Result<(), String> {
 impl SimWorld {
     fn open_contender(&mut self, node: usize) -> Contender {
         let (target, peer) = (self.dial_node(node).expect("it is up"), address_of(node, 4_000));
-        let id = self.gateway(node, target.core).table.open_grpc(peer, peer);
+        let id = self.frontend(node, target.core).table.open_grpc(peer, peer);
         Contender { target, id, accepted: Vec::new() }
     }
 
@@ -113,7 +113,7 @@ impl SimWorld {
         source: BatchSource,
         fault: impl FnOnce(&mut Self),
     ) -> Result<(), String> {
-        clients.iter().for_each(|it| self.send_to(it.target, GatewayInput::HealthCheck(it.id)));
+        clients.iter().for_each(|it| self.send_to(it.target, FrontendInput::HealthCheck(it.id)));
         let (mut calls, mut ever_listed) = (Vec::new(), Vec::new());
         for _ in 0..CALLS_PER_ROUND {
             let client = self.fleet.random.index(clients.len());
@@ -217,10 +217,10 @@ impl SimWorld {
         let grant =
             Guard::default().authorize(&caller, Permission::Publish, &self.fleet.services[0]);
         let (now, ticket) = (self.now_at(target.node), self.fleet.last_ticket);
-        let table = &mut self.gateway(target.node, target.core).table;
+        let table = &mut self.frontend(target.node, target.core).table;
         table.set_time(now);
         table.set_instances(id, &grant.expect("there are no keys"), batch, ticket);
-        self.send_to(target, GatewayInput::HealthCheck(id));
+        self.send_to(target, FrontendInput::HealthCheck(id));
     }
 
     fn listed_instances(&self) -> Listed {

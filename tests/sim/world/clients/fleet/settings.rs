@@ -1,7 +1,9 @@
 //! What the fleet keeps in the Raft log: persistent instances, an override and a config entry. Each is
 //! committed as soon as there is a leader.
 
-use rollcall_core::persistent::{Author, StoredChange, StoredWrite, StoredWriter, WriteStep};
+use rollcall_core::persistent::{
+    Author, PersistentEditor, PersistentUpdate, PersistentWrite, WriteStep,
+};
 use rollcall_meta_core::cluster::ClusterId;
 use rollcall_meta_core::{MetaCommand, overrides, time_scale};
 use rollcall_protocol::machine::Instant;
@@ -99,11 +101,11 @@ impl SimWorld {
         let instance = Instance { ephemeral: false, ..provider.instance() };
         let persistent = PersistentInstance { service: service(provider.service), instance };
         let change = match provider.is_wanted() {
-            true => StoredChange::Register(persistent),
-            false => StoredChange::Deregister(persistent),
+            true => PersistentUpdate::Register(persistent),
+            false => PersistentUpdate::Deregister(persistent),
         };
-        let write = StoredWrite { author, address: Author::ADDRESS.ip(), change };
-        let step = StoredWriter::default().step(&write, self.meta.state().settings());
+        let write = PersistentWrite { author, address: Author::ADDRESS.ip(), change };
+        let step = PersistentEditor::default().step(&write, self.meta.state().settings());
         let step = step.expect("it is allowed");
         provider.is_written = !matches!(step, WriteStep::Prepare(_));
         if let WriteStep::Prepare(command) | WriteStep::Finish(command) = step {

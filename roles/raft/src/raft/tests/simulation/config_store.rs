@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use rollcall_meta_core::MetaCommand;
 use rollcall_meta_core::cluster::{ClusterApplied, ClusterCommand, CommandPiece};
 use rollcall_meta_core::config_store::{
     ConfigAttributes, ConfigBatch, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey,
     ConfigRefusal, ConfigResult, HistoryCursor,
 };
 use rollcall_meta_core::limits;
+use rollcall_meta_core::{MetaCommand, UnfilteredConfigs};
 
 use super::super::runtime::Runtime;
 use super::world::{NODE_COUNT, World};

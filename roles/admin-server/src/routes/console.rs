@@ -1,0 +1,246 @@
+//! The console's routes, which are the same on all ports. Its changes use the handlers of the admin
+//! API.
+
+use hyper::Method;
+use maud::Markup;
+use rollcall_admin::api::clients::PersistentChange::{Disable, Enable};
+use rollcall_admin::api::instances::OverrideAction;
+use rollcall_admin::api::{self, ApiCall, clients};
+use rollcall_admin::auth::route_policy::ConfigUse::{Propose, Read, Show, Write};
+use rollcall_admin::auth::route_policy::MemberRule::{
+    AnyKey, AnyPermission, Configs, Publishers, RoleOnly, Services, Subscribers,
+};
+use rollcall_base::http::reply::Produces;
+use rollcall_cluster::history::Cause::Operator;
+use rollcall_console as console;
+use rollcall_console::access::changes::{self, AccessAction};
+use rollcall_console::access::{roles, users};
+use rollcall_console::actions;
+use rollcall_console::actions::ConsoleAction::{
+    self, DisableClients, EnableClients, PauseMoves, ResumeMoves, ResumePushing, StopPushing,
+};
+use rollcall_console::config_store::draft_page::{self, DraftAction};
+use rollcall_console::config_store::{
+    self, copy, deletion, drafts, editor, export, gray, import, listeners, namespace_list,
+    proposal, versions,
+};
+use rollcall_console::{
+    Frame, PageContext, chosen_namespace, connections, instances, language_switch, operators,
+    password, paths, services, timeline,
+};
+use rollcall_meta_core::Switch;
+use rollcall_meta_core::auth::AdminRole::Administer;
+
+use super::{
+    PartialRoute, Route, administer, declare, get, operate, post_query, set_switches, vital,
+};
+use crate::handler::{Constant, IntoResult, rendering, with};
+use crate::{AdminServer, own_password, sign_in};
+
+pub(super) fn routes() -> Vec<Route> {
+    let of_services = [
+        page("/console/services", Frame::SERVICES, services::page),
+        get("/console/service", rendering(console::service_page)),
+        page(
+            paths::INSTANCE,
+            Frame::SERVICES.titled_by_key("common.edit_instance"),
+            instances::edit_page,
+        ),
+        page(
+            paths::OFFLINE,
+            Frame::SERVICES.titled_by_key("common.confirm"),
+            instances::offline_page,
+        ),
+    ];
+    // A starting node serves the pages too.
+    let pages = [
+        (AnyPermission, vec![get("/console", rendering(console::start_page))]),
+        (Services, of_services.into()),
+        (Subscribers, vec![page("/console/history", Frame::HISTORY, timeline::page)]),
+        (Configs, config_pages()),
+        (AnyKey, own_account()),
+        (RoleOnly, pages()),
+    ];
+    let pages =
+        pages.map(|(rule, it)| (rule, it.into_iter().map(PartialRoute::while_starting).collect()));
+    let others = [
+        (Publishers, instance_forms()),
+        (Configs, config_forms()),
+        (Configs, transfers()),
+        (RoleOnly, forms()),
+        (RoleOnly, access()),
+        (AnyKey, own_password()),
+    ];
+    let complete = |(rule, routes): (_, Vec<PartialRoute>)| {
+        declare(rule, routes.into_iter().map(|it| it.produces(Produces::Anything)))
+    };
+    pages.into_iter().chain(others).flat_map(complete).collect()
+}
+
+/// The routes that concern only the user's own key.
+fn own_account() -> Vec<PartialRoute> {
+    vec![vital("/console/sign-out", sign_in::sign_out).method(Method::POST)]
+}
+
+fn config_pages() -> Vec<PartialRoute> {
+    vec![
+        page(paths::CONFIGS, Frame::CONFIGS, config_store::list).configs(Show),
+        page(paths::CONFIG, Frame::CONFIGS, config_store::show).configs(Show),
+        page(paths::CONFIG_EDIT, Frame::CONFIGS, editor::page).configs(Show),
+        page(paths::CONFIG_DELETE, Frame::CONFIGS, config_store::confirm_deletion).configs(Show),
+        page(paths::CONFIG_HISTORY, Frame::CONFIGS, versions::list_page).configs(Show),
+        page(paths::CONFIG_VERSION, Frame::CONFIGS, versions::version_page).configs(Show),
+        page(paths::CONFIG_LISTENERS, Frame::CONFIGS, listeners::page).configs(Show),
+        page(paths::CONFIG_ROLLBACK, Frame::CONFIGS, versions::confirm_rollback).configs(Show),
+        page(paths::CONFIG_GRAY, Frame::CONFIGS, gray::page).configs(Show),
+        page(paths::CONFIG_GRAY_PROMOTE, Frame::CONFIGS, gray::confirm_promotion).configs(Show),
+        page(paths::CONFIG_GRAY_STOP, Frame::CONFIGS, gray::confirm_stop).configs(Show),
+        page(paths::CONFIGS_DRAFTS, Frame::CONFIGS, drafts::page).configs(Show),
+        page(paths::CONFIG_DRAFT, Frame::CONFIGS, draft_page::page).configs(Show),
+    ]
+}
+
+/// The pages of the cluster, and what everybody may load.
+fn pages() -> Vec<PartialRoute> {
+    vec![
+        page("/console/connections", Frame::CONNECTIONS, connections::page),
+        page("/console/operators", Frame::ADMIN, operators::page),
+        confirmation(DisableClients),
+        confirmation(EnableClients),
+        confirmation(StopPushing),
+        confirmation(ResumePushing),
+        confirmation(PauseMoves),
+        confirmation(ResumeMoves),
+        // Signing in depends on the following routes, so they need no credentials.
+        vital("/", console::redirect_to_overview),
+        vital("/console/sign-in", rendering(console::sign_in_page)),
+        vital("/console/sign-in", AdminServer::sign_in).method(Method::POST),
+        vital("/console/signed-in", rendering(console::signed_in)),
+        vital(language_switch::PATH, language_switch::choose),
+        vital("/console/style.css", console::style),
+        vital("/console/live.js", console::script),
+        vital("/console/icon.svg", console::icon),
+    ]
+}
+
+fn instance_forms() -> Vec<PartialRoute> {
+    vec![
+        operate(paths::INSTANCE, with(api::instances::change, OverrideAction::SetFromForm)),
+        operate(paths::LIFT, with(api::instances::change, OverrideAction::Lift)),
+    ]
+}
+
+fn config_forms() -> Vec<PartialRoute> {
+    let on_draft = |path, action| {
+        administer(path, async move |server: &AdminServer, call: &ApiCall| {
+            draft_page::submit(&server.page_context(call), call, action).await
+        })
+    };
+    vec![
+        post_query(paths::CONFIG_REVIEW, rendering(editor::review))
+            .requires(Administer)
+            .configs(Write),
+        administer(paths::CONFIG_EDIT, rendering(editor::save)).configs(Write),
+        administer(paths::CONFIG_DELETE, config_store::delete).configs(Write),
+        administer(paths::CONFIG_ROLLBACK, versions::roll_back).configs(Write),
+        administer(paths::CONFIG_GRAY_WIDEN, gray::widen).configs(Write),
+        administer(paths::CONFIG_GRAY_PROMOTE, gray::promote).configs(Write),
+        administer(paths::CONFIG_GRAY_STOP, gray::stop).configs(Write),
+        post_query(paths::CONFIG_DRAFT_REVIEW, rendering(proposal::review))
+            .requires(Administer)
+            .configs(Propose),
+        administer(paths::CONFIG_DRAFT_PROPOSE, rendering(proposal::submit)).configs(Propose),
+        on_draft(paths::CONFIG_DRAFT_APPROVE, DraftAction::Approve).configs(Write),
+        on_draft(paths::CONFIG_DRAFT_REJECT, DraftAction::Reject).configs(Write),
+        on_draft(paths::CONFIG_DRAFT_WITHDRAW, DraftAction::Withdraw).configs(Propose),
+    ]
+}
+
+/// The routes to which the pages of the cluster submit their changes.
+fn forms() -> Vec<PartialRoute> {
+    vec![
+        operate(DisableClients.path(), with(clients::persistent, Disable)).removes(Operator),
+        operate(EnableClients.path(), with(clients::persistent, Enable)),
+        operate(StopPushing.path(), set_switches(&[Switch::StopPush], true)),
+        operate(ResumePushing.path(), set_switches(&[Switch::StopPush], false)),
+        operate(PauseMoves.path(), set_switches(&[Switch::SlotMoves], false)),
+        operate(ResumeMoves.path(), set_switches(&[Switch::SlotMoves], true)),
+    ]
+}
+
+/// Users and roles.
+fn access() -> Vec<PartialRoute> {
+    let pages = [
+        page(paths::USERS, Frame::USERS, users::list),
+        page(paths::USER, Frame::USERS, users::show),
+        page(paths::ROLES, Frame::USERS, roles::list),
+        page(paths::ROLE, Frame::USERS, roles::show),
+    ];
+    let confirmations = AccessAction::NARROWING.map(|action| {
+        get(action.path(), async move |server: &AdminServer, call: &ApiCall| {
+            changes::confirmation(&server.page_context(call), call, action).await
+        })
+    });
+    let forms = AccessAction::NARROWING.into_iter().chain(AccessAction::ADDING).map(|action| {
+        administer(action.path(), async move |server: &AdminServer, call: &ApiCall| {
+            changes::submit(&server.page_context(call), call, action).await
+        })
+    });
+    let pages = pages.into_iter().chain(confirmations).map(|it| it.requires(Administer));
+    pages.chain(forms.map(PartialRoute::with_secrets)).collect()
+}
+
+fn own_password() -> Vec<PartialRoute> {
+    vec![
+        get(paths::PASSWORD, rendering(password::page)),
+        administer(paths::PASSWORD, own_password::change).with_secrets(),
+    ]
+}
+
+/// Imports, exports, copies, deletions and namespaces.
+fn transfers() -> Vec<PartialRoute> {
+    vec![
+        page(paths::CONFIGS_IMPORT, Frame::CONFIGS, import::page).configs(Show),
+        post_query(paths::CONFIGS_IMPORT_PREVIEW, rendering(import::preview))
+            .requires(Administer)
+            .configs(Write),
+        administer(paths::CONFIGS_IMPORT, rendering(import::store)).configs(Write),
+        post_query(paths::CONFIGS_COPY_PREVIEW, rendering(copy::preview))
+            .requires(Administer)
+            .configs(Write),
+        administer(paths::CONFIGS_COPY, rendering(copy::store)).configs(Write),
+        post_query(paths::CONFIGS_DELETE_PREVIEW, rendering(deletion::preview))
+            .requires(Administer)
+            .configs(Write),
+        administer(paths::CONFIGS_DELETE, rendering(deletion::perform)).configs(Write),
+        page(paths::CONFIGS_EXPORT, Frame::CONFIGS, export::page).configs(Show),
+        get(paths::CONFIGS_DOWNLOAD, rendering(export::download))
+            .requires(Administer)
+            .configs(Read),
+        page(paths::NAMESPACES, Frame::CONFIGS, namespace_list::page).configs(Show),
+        administer(paths::NAMESPACES, rendering(namespace_list::create)).configs(Write),
+    ]
+}
+
+/// A GET route that shows the result of `content` in a frame.
+fn page<R: IntoResult<Markup>>(
+    path: &'static str,
+    frame: Frame<'static>,
+    content: impl AsyncFn(&PageContext<'_>) -> R + Constant,
+) -> PartialRoute {
+    get(path, async move |server: &AdminServer, call: &ApiCall| {
+        let context = server.page_context(call);
+        if let Some(redirect) = chosen_namespace::restore(&context, &call.request.head.headers) {
+            return Ok(redirect);
+        }
+        let page = content(&context).await.into_result().map(|it| frame.render(&context, &it));
+        page.map(|page| chosen_namespace::remember(&context, page))
+    })
+}
+
+/// The page that asks whether to perform an action.
+fn confirmation(action: ConsoleAction) -> PartialRoute {
+    page(action.path(), Frame::ADMIN.titled_by_key("common.confirm"), async move |context| {
+        actions::confirmation(context, action).await
+    })
+}

@@ -1,0 +1,134 @@
+//! What the author of a change should know, whichever way the change arrives.
+//!
+//! No warning depends on stored content that the author may not read.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rollcall_core::config_store::size_warning;
+use rollcall_core::limits;
+use rollcall_io::executor::rt;
+use rollcall_meta_core::config_store::{ConfigCommand, ConfigEntry, ConfigKey, ConfigStore};
+
+use super::ScopedConfigs;
+use crate::node::LargeResponsePermit;
+use crate::operations::config_checks::{background, syntax};
+
+thread_local! {
+    /// Clients have their own, so that they cannot keep operators waiting.
+    static CLIENT_CHECK: LargeResponsePermit = LargeResponsePermit::default();
+}
+
+impl ScopedConfigs {
+    /// All warnings about writing these entries. They may quote the content, so they must not reach a log.
+    pub async fn warnings(&self, entries: &[Arc<ConfigEntry>]) -> Vec<String> {
+        let mut warnings = self.warnings_without_syntax(entries);
+        let checked: Vec<_> = entries.iter().filter(|it| syntax::has_check(it)).cloned().collect();
+        if checked.is_empty() {
+            return warnings;
+        }
+        match background::run(move || of_syntax(&checked, limits::CONFIG_ANALYSIS_TIMEOUT)).await {
+            Ok(found) => warnings.extend(found),
+            Err(_) => warnings.push("the node is too busy to check the syntax".to_owned()),
+        }
+        warnings
+    }
+
+    /// The warnings that take no time and quote no content.
+    pub fn warnings_without_syntax(&self, entries: &[Arc<ConfigEntry>]) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for entry in entries {
+            warnings.extend(size_warning(entry.content()).map(|why| format!("{entry}: {why}")));
+            warnings.extend(self.missed_clients(entry));
+        }
+        warnings
+    }
+
+    /// A warning if a version does not reach all the clients that its author may expect.
+    pub fn missed_clients(&self, entry: &ConfigEntry) -> Option<String> {
+        let key = entry.key();
+        (self.may_list(key) || self.may_propose(key)).then_some(())?;
+        missed_clients(&self.node.configs(), entry, self.may_read(key))
+    }
+}
+
+/// No further check begins after `time_max`.
+fn of_syntax(entries: &[Arc<ConfigEntry>], time_max: Duration) -> Vec<String> {
+    let (began, mut entries, mut warnings) = (Instant::now(), entries.iter(), Vec::new());
+    for entry in entries.by_ref() {
+        warnings.extend(syntax::warning(entry).map(|why| format!("{entry}: {why}")));
+        if began.elapsed() >= time_max {
+            break;
+        }
+    }
+    if let count @ 1.. = entries.len() {
+        warnings.push(format!("entries whose syntax was not checked for lack of time: {count}"));
+    }
+    warnings
+}
+
+fn missed_clients(store: &ConfigStore, entry: &ConfigEntry, may_read: bool) -> Option<String> {
+    match entry.gray() {
+        None => gray_clients(store, entry.key(), may_read.then(|| entry.md5())),
+        Some(rule) => rule.first_text().map(|text| format!(
+            "{entry}: {text:?} is not an IP address, and matches only a client that declares exactly this text"
+        )),
+    }
+}
+
+/// Names the gray versions of an entry, apart from those with the MD5 of its ordinary content.
+fn gray_clients(store: &ConfigStore, key: &ConfigKey, md5: Option<&str>) -> Option<String> {
+    let others = store.gray_versions(key).filter(|it| Some(it.md5()) != md5);
+    let names: Vec<_> = others.map(|it| it.gray_name()).collect();
+    let noun = if names.len() == 1 { "version" } else { "versions" };
+    (!names.is_empty()).then(|| {
+        format!("{key}: the clients of the gray {noun} {} do not get this change", names.join(", "))
+    })
+}
+
+/// Logs the warnings about a command of a Nacos client, whose response has no room for them. The
+/// syntax is not checked while that of an earlier command is, so a client never waits.
+pub(super) fn log(store: &ConfigStore, command: &ConfigCommand) {
+    let removal = match command {
+        ConfigCommand::Remove { key } => gray_clients(store, key, None),
+        _ => None,
+    };
+    let entries = command.entries();
+    for why in entries.iter().filter_map(|it| missed_clients(store, it, true)).chain(removal) {
+        tracing::warn!(target: "rollcall::control", why, "config change misses some clients");
+    }
+    let mut checked: Vec<_> = entries.iter().filter(|it| syntax::has_check(it)).cloned().collect();
+    let permit = CLIENT_CHECK.with(LargeResponsePermit::take);
+    let Some(permit) = permit.filter(|_| !checked.is_empty()) else {
+        return;
+    };
+    rt::spawn(async move {
+        let broken = rt::on_thread_with(syntax::thread_builder(), move || {
+            checked.retain(|it| syntax::is_broken(it));
+            checked
+        });
+        for entry in broken.await.unwrap_or_default() {
+            tracing::warn!(target: "rollcall::control", %entry, "config entry has a syntax error");
+        }
+        drop(permit);
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use rollcall_meta_core::config_store::ConfigAttributes;
+
+    use super::*;
+
+    #[test]
+    fn the_entries_of_a_request_share_the_time_for_syntax_checks() {
+        let key = ConfigKey::new("", "G", "a.json").expect("a key");
+        let entry = ConfigEntry::new(key, "{".into(), ConfigAttributes::default(), 0);
+        let entry = Arc::new(entry.expect("an entry"));
+        let entries = vec![entry; 3];
+
+        assert_eq!(of_syntax(&entries, Duration::MAX).len(), 3);
+        let hurried = of_syntax(&entries, Duration::ZERO);
+        assert_eq!(hurried[1..], ["entries whose syntax was not checked for lack of time: 2"]);
+    }
+}

@@ -1,0 +1,103 @@
+//! The page that lists the namespaces of config entries, and creates a namespace.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use rollcall_admin::api::ApiCall;
+use rollcall_admin::auth::audit::with_detail;
+use rollcall_admin::config_store::import;
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{self, ApiError, ChangeResult};
+use rollcall_core::limits;
+use rollcall_io::host;
+use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
+use rollcall_meta_core::namespaces;
+use rollcall_protocol::nacos::tools::namespaces::{NamespaceInfo, new_id};
+
+use super::editor::parse_form;
+use super::{form_response, heading, permission_notice};
+use crate::texts::{message, sentence, text};
+use crate::{PageContext, figures, link, parts, paths, redirect};
+
+/// `GET /console/namespaces?after=`.
+pub async fn page(context: &PageContext<'_>) -> Markup {
+    let settings = context.node.meta();
+    let (counts, rows) = (context.configs.namespaces(), limits::CONSOLE_ROWS_MAX);
+    let after = context.params.raw("after").unwrap_or_default();
+    let used = counts.keys().map(String::as_str).filter(|id| *id > after).take(rows + 1);
+    let mut listed: BTreeMap<_, _> =
+        used.chain([DEFAULT_NAMESPACE]).map(|id| (id, NamespaceInfo::default())).collect();
+    listed.extend(namespaces::all(&settings).filter(|(id, _)| context.sees_namespace(id)));
+    listed.retain(|id, _| *id > after);
+    let last = listed.keys().nth(rows - 1).filter(|_| listed.len() > rows);
+    let next = last.map(|id| link(paths::NAMESPACES, &[("after", id)]));
+    html! {
+        (heading(text("common.namespaces")))
+        @if let Some(id) = context.params.raw("created").filter(|id| context.sees_namespace(id) && namespaces::is_created(&settings, id)) {
+            p.notice.well role="status" { (sentence!("namespace_list.created", id = id)) }
+        }
+        div.wide { table {
+            thead { tr { th scope="col" { (text("namespace_list.name")) } th scope="col" { (text("namespace_list.id")) } th scope="col" { (text("common.description")) } th.number scope="col" { (text("namespace_list.entries")) } } }
+            tbody { @for (id, info) in listed.iter().take(rows) { tr {
+                th scope="row" { a href=(link(paths::CONFIGS, &[("namespace", id)])) { @if info.name.trim().is_empty() { (id) } @else { (info.name) } } }
+                td { code { (id) } }
+                td.metadata { (info.description.as_deref().unwrap_or_default()) }
+                td.number data-before=(text("namespace_list.entries_before")) { (figures::count(counts.get(*id).map_or(0, |it| *it as u64))) }
+            } } }
+        } }
+        (parts::pagination(!after.is_empty(), paths::NAMESPACES.to_owned(), next))
+        h2 { (text("namespace_list.new")) }
+        @if context.configs.may_change_namespaces() { (form(&Params::default())) }
+        @else if context.user.is_signed_in { p.soft { (sentence!("namespace_list.permission")) } }
+        @else { (permission_notice(context, Permission::WriteConfig)) }
+    }
+}
+
+/// `POST /console/namespaces` with the form fields `name`, `id` and `description`.
+pub async fn create(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let fields = parse_form(&call.request)?;
+    Ok(match store(context, &fields).await {
+        Ok(id) => with_detail(
+            redirect(&link(paths::NAMESPACES, &[("created", &id)])),
+            format!("namespaceId={id}"),
+        ),
+        Err(error) => {
+            let page = html! {
+                (heading(text("namespace_list.new")))
+                p.notice role="alert" { (sentence!("namespace_list.failed", error = message(&error))) }
+                (form(&fields))
+            };
+            let response = form_response(context, error.status(), &page);
+            reply::with_result(response, ChangeResult::Refused(error.to_string()))
+        }
+    })
+}
+
+/// Returns the id of the new namespace.
+async fn store(context: &PageContext<'_>, fields: &Params) -> Result<String, ApiError> {
+    let invalid = |why| ApiError::Invalid { why };
+    let field = |name| fields.raw(name).unwrap_or_default().trim();
+    let description = Some(field("description")).filter(|it| !it.is_empty());
+    let info = NamespaceInfo::new(field("name"), description).map_err(invalid)?;
+    let id = new_id(field("id"), host::random_bytes()).map_err(invalid)?;
+    let why = match namespaces::check_new_id(&id) {
+        Ok(()) => format!("namespace {id} already exists"),
+        Err(error) => error.to_string(),
+    };
+    let mut created = import::create_namespaces(context.configs, &[(id, info)]).await?;
+    created.pop().ok_or(ApiError::Conflict { why })
+}
+
+fn form(fields: &Params) -> Markup {
+    html! { form method="post" action=(paths::NAMESPACES) autocomplete="off" {
+        p { (text("namespace_list.advice")) }
+        div.fields {
+            label { span { (text("namespace_list.display_name")) } input name="name" value=[fields.raw("name")] required; }
+            label { span { (text("common.namespace_id")) } input name="id" value=[fields.raw("id")] placeholder=(text("namespace_list.random_id")); }
+            label { span { (text("common.description")) } input name="description" value=[fields.raw("description")]; }
+        }
+        p.buttons { button { (text("namespace_list.submit")) } }
+    } }
+}
