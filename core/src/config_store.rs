@@ -20,7 +20,7 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use crate::limits;
 
-pub use ids::{IdSelection, entry_id};
+pub use ids::{IdSelection, entry_id, older_entry_id};
 pub use listen::{ListenKey, ListenRequest};
 pub use listeners::{
     ConfigListeners, ListenSelection, ListenSlice, ListenStatus, ListenerId, Notification,

@@ -19,6 +19,12 @@ pub fn entry_id(key: &ConfigKey) -> u64 {
     digest[..8].iter().fold(0, |id, byte| id << 8 | u64::from(*byte)) >> 1
 }
 
+/// The id that releases up to 0.9.0 list, an FNV-1a hash. Only an export accepts it.
+pub fn older_entry_id(key: &ConfigKey) -> u64 {
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+    key.to_string().bytes().fold(0xcbf2_9ce4_8422_2325, step) >> 1
+}
+
 /// The ids of a request, with the entries that were found for them.
 #[derive(Debug)]
 pub struct IdSelection(BTreeMap<u64, Option<Arc<ConfigEntry>>>);
@@ -72,6 +78,7 @@ mod tests {
     #[test]
     fn the_id_of_a_key_is_fixed() {
         assert_eq!(entry_id(entry("a").key()), 9_089_227_859_299_819_189);
+        assert_eq!(older_entry_id(entry("a").key()), 5_247_056_282_875_922_235);
     }
 
     #[test]

@@ -76,10 +76,13 @@ async fn collect(context: &Context<'_>, only: Option<&str>) -> Result<Views, Ref
             context.pace().await?;
         }
     }
-    for (namespace, count) in context.client.configs.namespaces() {
-        view_of(&mut views, &namespace).configs += count;
-        context.pace().await?;
-    }
+    let add = async |namespace: &str, count| {
+        if count > 0 {
+            view_of(&mut views, namespace).configs += count;
+        }
+        context.pace().await
+    };
+    context.client.configs.count_in_steps(add).await?;
     Ok(views)
 }
 

@@ -119,20 +119,40 @@ impl ScopedConfigs {
 
     /// The namespaces in which the caller may list an entry, with the number of those entries.
     pub fn namespaces(&self) -> BTreeMap<String, usize> {
-        let (store, read) = (self.node.configs(), Permission::ReadConfig);
-        let counted = store.namespaces().filter_map(|(id, mut count)| {
-            if !self.lists_all && !self.covers_all(read, Some(id)) {
-                // A member of many roles has many patterns, and few of them concern one namespace.
-                let patterns =
-                    Vec::from_iter(self.patterns(read).filter(|it| it.reaches_namespace(id)));
-                let entries = (!patterns.is_empty()).then(|| store.iter_namespace(id))?;
-                let names = entries.map(|it| [it.key().data_id(), id, it.key().group()]);
-                count =
-                    names.filter(|names| patterns.iter().any(|it| it.covers_names(*names))).count();
-            }
-            (count > 0).then(|| (id.to_owned(), count))
-        });
-        counted.collect()
+        let mut counts = BTreeMap::new();
+        for (id, count) in self.count_steps(&self.node.configs()).filter(|it| it.1 > 0) {
+            *counts.entry(id.to_owned()).or_default() += count;
+        }
+        counts
+    }
+
+    /// Counts the entries that the caller may list in short steps. Each adds a number to a namespace.
+    fn count_steps<'a>(&'a self, store: &'a ConfigStore) -> impl Iterator<Item = (&'a str, usize)> {
+        let read = Permission::ReadConfig;
+        store.namespaces().flat_map(move |(id, all)| {
+            let is_whole = self.lists_all || self.covers_all(read, Some(id));
+            // A member of many roles has many patterns, and few of them concern one namespace.
+            let reaching = self.patterns(read).filter(|it| !is_whole && it.reaches_namespace(id));
+            let patterns = Vec::from_iter(reaching);
+            let entries = (!patterns.is_empty()).then(|| store.iter_namespace(id));
+            let steps = entries.into_iter().flatten().map(move |entry| {
+                let names = [entry.key().data_id(), id, entry.key().group()];
+                (id, usize::from(patterns.iter().any(|it| it.covers_names(names))))
+            });
+            steps.chain([(id, if is_whole { all } else { 0 })])
+        })
+    }
+
+    /// Like [`Self::namespaces`], for a caller that lets other tasks run after each step.
+    pub(crate) async fn count_in_steps<E>(
+        &self,
+        mut on_step: impl AsyncFnMut(&str, usize) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let store = self.node.configs().clone();
+        for (id, count) in self.count_steps(&store) {
+            on_step(id, count).await?;
+        }
+        Ok(())
     }
 
     /// Whether the caller has a permission for an entry that a namespace can hold.

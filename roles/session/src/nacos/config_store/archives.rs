@@ -11,7 +11,7 @@ use rollcall_base::config_store::archive::ExportFormat;
 use rollcall_base::http::reply;
 use rollcall_base::http::time::utc;
 use rollcall_core::access::Protocol;
-use rollcall_core::config_store::{ConfigFilter, ConfigSearch, entry_id};
+use rollcall_core::config_store::{ConfigFilter, ConfigSearch, entry_id, older_entry_id};
 use rollcall_io::clock::Clock;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::ConfigKey;
@@ -51,7 +51,9 @@ impl ConfigStoreHandler {
             false => ConfigFilter { namespace: "*", ..ConfigFilter::default() },
         };
         let search = ConfigSearch::new(ConfigFilter { is_blur: true, ..filter })?;
-        let is_selected = |key: &ConfigKey| ids.is_empty() || ids.contains(&entry_id(key));
+        let is_selected = |key: &ConfigKey| {
+            ids.is_empty() || ids.contains(&entry_id(key)) || ids.contains(&older_entry_id(key))
+        };
         let found = self.configs.search_configs(request.caller, &search, is_selected, ALL).await?;
         if found.has_several_namespaces() {
             return Err(malformed("parameter ids names entries of several namespaces"));
