@@ -5,15 +5,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
 
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use rollcall_tests::access::Key;
 use rollcall_tests::releases::{
     PROBES, assert_exports, entries, node_options, read, releases_with, rollcall, stdout,
 };
-use rollcall_tests::{Certificates, Cluster, Options, Registration, Rollcall, eventually, http};
+use rollcall_tests::{
+    Certificates, Cluster, Options, Registration, Rollcall, cpu, eventually, http,
+};
 use serde_json::Value as Json;
 
 /// The recorded publishers never reconnect. With this setting they stay listed however slow the test host is.
@@ -200,8 +203,9 @@ fn assert_is_whole(node: &Rollcall, recording: &Path) {
     assert_eq!(node.metric("rollcall_operators_lost"), 0);
 }
 
+/// After a power loss a node waits for its publishers, so the nodes of all releases wait together.
 fn assert_standalone_nodes_open_whole(kind: &str, cores: usize) {
-    for release in releases_with(kind) {
+    let open = |release: PathBuf| {
         let recording = release.join(kind);
         let folder = tempfile::tempdir().expect("a temporary folder");
         install(&recording, 0, folder.path());
@@ -213,7 +217,13 @@ fn assert_standalone_nodes_open_whole(kind: &str, cores: usize) {
 
         assert_is_whole(&node, &recording);
         assert_eq!(node.metric("rollcall_journal_gaps"), 0);
-    }
+    };
+    cpu::claim();
+    thread::scope(|scope| {
+        for release in releases_with(kind) {
+            scope.spawn(move || open(release));
+        }
+    });
 }
 
 /// The nodes get free ports. They keep their identity, which is in the data directory, and announce their addresses to each other.
