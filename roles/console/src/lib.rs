@@ -91,7 +91,7 @@ const MENU: [(&str, &str); 7] = [
     (Frame::ADMIN.menu_path, "frame.admin"),
 ];
 
-/// Which pages of [`MENU`] a user may open. The default has none.
+/// Which pages of the menu a user may open. The default has none.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Menu([bool; MENU.len()]);
 

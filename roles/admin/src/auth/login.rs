@@ -22,7 +22,7 @@ pub struct Login<'a> {
 }
 
 impl Login<'_> {
-    /// Returns the [`credential`] of the valid secret that the password stands for.
+    /// Returns the credential of the valid secret that the password stands for.
     pub async fn check(
         self,
         node: &dyn AdminNode,
