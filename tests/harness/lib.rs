@@ -41,6 +41,7 @@ pub mod preload;
 pub mod previous_release;
 pub mod program;
 pub mod raw;
+pub mod recordings;
 pub mod relay;
 pub mod releases;
 pub mod seccomp;

@@ -1,5 +1,6 @@
-//! What earlier releases accepted keeps working. The default tier opens what they stored.
+//! What earlier releases accepted keeps working, and what they stored opens.
 
 mod exposed;
 mod interfaces;
 mod older_cluster;
+mod stored;
