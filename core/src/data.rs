@@ -19,6 +19,7 @@ mod claim_sums;
 mod claims;
 mod counters;
 pub mod datum;
+mod deregistered;
 mod directory;
 mod event;
 mod history;
@@ -61,6 +62,7 @@ use rollcall_protocol::support::tables::Seed;
 use capacity::ShardCapacity;
 pub(crate) use claims::is_overdue_lease;
 use datum::Datum;
+use deregistered::RecentDeregistrations;
 pub use event::Event;
 use rollcall_protocol::model::disk::{DiskOperation, DiskQueue};
 
@@ -262,6 +264,11 @@ impl Data {
         self.state.datums.get(data_info_id)
     }
 
+    /// The publishers that this shard has just removed at the request of their clients.
+    pub(crate) fn deregistered(&self) -> &RecentDeregistrations {
+        &self.state.deregistered
+    }
+
     /// Why this shard is degraded, for health checks.
     pub fn degraded_reason(&self) -> Option<String> {
         let missing = self.state.retention.degraded_reason().filter(|_| self.cluster.is_none());
@@ -337,6 +344,7 @@ impl Machine for Data {
         state.journal.limit_gone(state.empty_datums.bytes_max());
         state.empty_datums.drop_expired(now, &mut state.datums);
         state.tombstones.expire(now);
+        state.deregistered.expire(now);
         state.replayed_removals.take_if(|it| it.next_timeout() <= Some(now));
     }
 }

@@ -13,8 +13,8 @@
 //!   own registration only when the home has published it after the offer. Both have one id, so
 //!   lists do not change.
 //! - A request waits for a home that is slow, as long as its links are alive.
-//! - Heartbeats do not repeat a Nacos instance. A home that may have missed a change of one asks
-//!   the client to register again.
+//! - Heartbeats do not repeat all of a Nacos instance. A home that does not know one takes it from its
+//!   list, and one that may have missed a change asks for a full heartbeat.
 //! - Every second renewal has the session check that the lease is listed.
 //! - The home offers a lease that is renewed rarely to the next node in the order. That node keeps
 //!   a copy. When the home leaves the cluster, it offers the copy to the next node, and then publishes it.
@@ -54,9 +54,9 @@ use homes::Homes;
 use peers::LeasePeers;
 use table::LeaseTable;
 
-pub use event::{LeaseEffect, LeaseEvent, PublishError};
+pub use event::{LeaseEffect, LeaseEvent, Listing, PublishError};
 pub use key::{LeaseClient, LeaseKey};
-pub use message::{LeaseContent, LeaseMessage, OfferOutcome};
+pub use message::{LeaseContent, LeaseMessage, LeaseTrailer, OfferOutcome};
 pub use request::{LeaseAction, LeaseReply, LeaseRequest};
 
 pub(crate) use message::LeaseWrite;
@@ -158,6 +158,9 @@ impl Machine for Leases {
                 if let Some(offer) = self.table.on_published(now, number, result, out) {
                     self.send_offer(now, offer, out);
                 }
+            }
+            LeaseEvent::Listed(number, listing) => {
+                self.table.on_listed(now, self.wall_ms, number, &listing, out);
             }
             LeaseEvent::Closed(client) => self.table.on_closed(&client),
             LeaseEvent::Homes(homes) => {

@@ -171,11 +171,14 @@ impl Session {
         }
     }
 
-    /// Serves the queries that missed the cache, from the copies in this core's shard.
+    /// Serves the queries that missed the cache, and the searches for leases, from the copies in this core's shard.
     #[inline]
     pub(crate) fn serve_copy_reads(&mut self, now: Now, shard: &Data, out: &mut Vec<Effect>) {
         if self.service_side.has_copy_reads() {
             self.services(now, out).serve_copy_reads(shard);
+        }
+        if self.service_side.has_listings() {
+            self.services(now, out).serve_listings(shard);
         }
     }
 
@@ -445,7 +448,7 @@ impl Session {
             BarrierKind::Read(_) if side.is_push_stopped() => {
                 out.push(Effect::BarrierPassed(barrier.number, BarrierResult::PushesStopped));
             }
-            BarrierKind::Read(_) | BarrierKind::Write => {}
+            BarrierKind::Read(_) | BarrierKind::Write | BarrierKind::Listing(_) => {}
         }
         self.send_to_home(now, home, ToHome::Barrier(barrier), out);
     }

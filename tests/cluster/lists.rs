@@ -8,6 +8,7 @@ mod emergency;
 mod failover;
 mod history;
 mod idle;
+mod kept_instances;
 mod leases;
 mod overrides;
 mod pushes;

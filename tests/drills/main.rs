@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod data_centers;
+mod disabled_providers;
 mod ended_secrets;
 mod fleet;
 mod gray_release;

@@ -84,6 +84,18 @@ fn a_change_at_a_node_whose_clock_is_behind_outranks_the_claim_of_a_lost_node() 
 }
 
 #[test]
+fn what_deregisters_at_the_last_node_stays_away_when_the_others_return() {
+    holds(12, world::run_last_node);
+}
+
+#[test]
+fn a_deregistration_ends_the_override_that_was_meant_for_its_instance() {
+    for shape in ["a0 a0 a0", TIERS] {
+        holds(1, |seed| world::run_override_ends(seed, shape));
+    }
+}
+
+#[test]
 fn full_nodes_answer_lookups_and_mark_silent_leases_unhealthy() {
     for shape in ["a0", "a0 a0 a0", TIERS] {
         holds(2, |seed| world::run_full_budget(seed, shape));

@@ -19,7 +19,9 @@ use rollcall_cluster::replication::ToReplica;
 use rollcall_cluster::slots::{self, NodeState, SlotCount};
 use rollcall_core::access::Protocol;
 use rollcall_core::leases::homes::LeaseSubject;
-use rollcall_core::leases::{LeaseAction, LeaseContent, LeaseMessage, LeaseReply, OfferOutcome};
+use rollcall_core::leases::{
+    LeaseAction, LeaseContent, LeaseMessage, LeaseReply, LeaseTrailer, OfferOutcome,
+};
 use rollcall_core::query::names::{NamePage, NameQuery, ServiceContent};
 use rollcall_core::query::totals::{RegistryTotals, TotalsQuery};
 use rollcall_meta_core::auth::{
@@ -188,7 +190,7 @@ fn added_in(protocol: u8) -> Json {
                 "versions": new().with::<IpAddr>().with::<ConfigVersion>().with::<VersionSummary>().listed(),
             })
         }
-        17 => json!({ "leases": new().with::<Proof>().listed() }),
+        17 => json!({ "leases": new().with::<Proof>().with::<LeaseTrailer>().listed() }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

@@ -209,6 +209,7 @@ impl<'a> Replicator<'a> {
                 self.takeover().on_input(now, slot, session, digest, out);
             }
             PeerPayload::Digests(digests) => {
+                self.state.retention.deregistered.on_session_alive(now.monotonic, node);
                 DigestChecker::new(self.state, self.cluster).on_digests(node, &digests, out);
             }
             PeerPayload::ToReplica(update) => {

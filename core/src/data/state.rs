@@ -12,6 +12,7 @@ use rollcall_protocol::support::tables::Seed;
 
 use super::capacity::ShardCapacity;
 use super::claim_sums::ClaimSums;
+use super::deregistered::RecentDeregistrations;
 use super::history::ShardHistory;
 use super::journal::Journal;
 use super::memory::GrownPublishers;
@@ -36,6 +37,7 @@ pub(super) struct ShardState {
     /// The publishers that were removed before the restart. Their clients may have started again at version one, so
     /// they count only against the earlier claims in a resync.
     pub(super) replayed_removals: Option<Box<Tombstones>>,
+    pub(super) deregistered: RecentDeregistrations,
     pub(super) empty_datums: EmptyDatums,
     pub(super) protection: ListProtection,
     pub(super) retention: Retention,
@@ -61,6 +63,7 @@ impl ShardState {
             outbox: SessionOutbox::default(),
             tombstones: Tombstones::new(seed, RemovalAllowance::default()),
             replayed_removals: None,
+            deregistered: RecentDeregistrations::default(),
             empty_datums: EmptyDatums::default(),
             protection: ListProtection::default(),
             retention: Retention::default(),

@@ -359,6 +359,9 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 let history = &mut self.state.history;
                 history.on_change(now, event(version), [Some(&old), None], self.topology);
                 self.state.schedule_expiry(now.monotonic, id);
+                if cause == Cause::Deregistered {
+                    self.state.deregistered.push(now.monotonic, id, &old);
+                }
                 Some(old)
             }
         };

@@ -8,6 +8,7 @@ use rollcall_cluster::link::PeerSilence;
 use rollcall_cluster::load::LoadSigns;
 use rollcall_protocol::model::lifetime::Lifetime;
 use rollcall_protocol::model::names::{CoreId, NodeId};
+use rollcall_protocol::model::publisher::Publisher;
 use rollcall_protocol::refusal::Refusal;
 
 use super::key::{LeaseClient, LeaseKey};
@@ -33,6 +34,8 @@ pub enum LeaseEvent {
     Unsent(Box<LeaseMessage>),
     /// The result of the [`LeaseEffect::Publish`] with this number. Each must get one.
     Published(u64, Result<(), PublishError>),
+    /// The result of the [`LeaseEffect::FindListed`] with this number. Each must get one.
+    Listed(u64, Listing),
     /// A client's virtual connection was closed, by an operator or a drain.
     Closed(LeaseClient),
     /// The nodes that can be homes have changed.
@@ -56,6 +59,15 @@ pub enum LeaseEvent {
     CutOff(bool),
     /// The node is stopping, and takes no more leases from other nodes.
     Stopping,
+}
+
+/// Whether a list has a registration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Listing {
+    Found(Arc<Publisher>),
+    Absent,
+    /// The list has not arrived in time.
+    Unknown,
 }
 
 /// Why a registration is not confirmed.
@@ -101,6 +113,14 @@ pub enum LeaseEffect {
         text: Arc<str>,
         /// How long it outlasts this node.
         lifetime: Lifetime,
+    },
+    /// Look for the registration of an unknown lease in its list.
+    FindListed {
+        /// Identifies the result.
+        number: u64,
+        key: Box<LeaseKey>,
+        /// The sender of the heartbeat.
+        caller: Caller,
     },
     /// Remove the registration of a lease.
     Remove {

@@ -56,7 +56,12 @@ impl Leases {
         match response {
             LeaseContent::Written(reply) => {
                 // A registration may have waited for a failover instead.
-                if call.is_extended && matches!(reply, LeaseReply::Renewed { .. }) {
+                if call.is_extended
+                    && matches!(
+                        reply,
+                        LeaseReply::Renewed { .. } | LeaseReply::FullHeartbeatDue { .. }
+                    )
+                {
                     self.on_lag(now, now.since(call.sent_at));
                 }
                 out.push(LeaseEffect::Reply(call.ticket, Ok(reply)));

@@ -34,8 +34,9 @@
 //! - it is a copy that no node needs, or its node was removed from the cluster or would take over while stopping.
 //!
 //! [`text`] decides which text wins if nodes disagree, and [`sharing`] when the lease is offered to another node.
-//! [`invariants`] lists what holds between two events.
+//! [`heartbeats`] detects a registration that this node has missed. [`invariants`] lists what holds between two events.
 
+mod heartbeats;
 mod invariants;
 mod sharing;
 mod text;
@@ -47,6 +48,7 @@ use std::time::Duration;
 use rollcall_cluster::history::Cause;
 use rollcall_meta_core::auth::Proof;
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::lifetime::Lifetime;
 use rollcall_protocol::model::names::{NodeId, OwnerTag};
 use rollcall_protocol::model::traffic::ClientTraffic;
 
@@ -56,8 +58,8 @@ use crate::access::Caller;
 use crate::leases::homes::Placement;
 use crate::limits;
 use sharing::Sharing;
-use text::Dispute;
 
+pub(super) use heartbeats::{Finding, Heartbeats};
 pub(super) use sharing::SharedState;
 pub(super) use text::{Freshness, TextRank, TextSource};
 
@@ -182,9 +184,7 @@ pub(super) struct Lease {
     pub(super) written_at: Instant,
     pub(super) text_source: TextSource,
     pub(super) freshness: Freshness,
-    /// Another node may have a different text. Heartbeats raise the stamps of both, so only the
-    /// client can tell which is right.
-    dispute: Option<Box<Dispute>>,
+    pub(super) heartbeats: Heartbeats,
     /// The node that has forwarded the registration was asked to repeat it. Only a registration ends this.
     awaits_repeat: bool,
     series: Series,
@@ -214,7 +214,7 @@ impl Lease {
             written_at: Instant::default(),
             text_source: TextSource::Peer,
             freshness: Freshness::Current,
-            dispute: None,
+            heartbeats: Heartbeats::default(),
             awaits_repeat: false,
             series: Series::None,
             sharing: Sharing::default(),
@@ -245,6 +245,11 @@ impl Lease {
 
     pub(super) fn renewed_at(&self) -> Instant {
         self.renewed_at
+    }
+
+    /// How long its registration outlasts this node.
+    pub(super) fn lifetime(&self) -> Lifetime {
+        self.heartbeats.lifetime(&self.terms)
     }
 
     /// The text that subscribers see.
@@ -280,8 +285,8 @@ impl Lease {
 
     /// Takes the caller and the terms of a registration.
     pub(super) fn register(&mut self, now: Instant, holder: Caller, terms: LeaseTerms, stamp: u64) {
-        (self.holder, self.terms) = (holder, terms);
-        (self.dispute, self.awaits_repeat) = (None, false);
+        self.heartbeats.on_registered(&self.terms, &terms);
+        (self.holder, self.terms, self.awaits_repeat) = (holder, terms, false);
         self.renew(now, stamp);
         self.registered_stamp = self.stamp;
     }

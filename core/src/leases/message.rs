@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bincode::Options;
 use rollcall_meta_core::auth::{AccessKeys, Proof};
+use rollcall_protocol::model::lifetime::HeartbeatDigest;
 use rollcall_protocol::model::names::NodeCore;
 use rollcall_protocol::refusal::Refusal;
 use serde::{Deserialize, Serialize};
@@ -47,7 +48,7 @@ pub enum LeaseContent {
     /// The response to a `Write` or an `Offer` that is older than what the recipient knows: a deregistration or, for a `Write`,
     /// also the registration of another text. A sender whose client still waits continues with this later stamp.
     Outranked(u64),
-    /// The response to an `Offer` of a provider, if the recipient keeps another text. The sender may know that its own is later.
+    /// The response to an `Offer`, if the recipient keeps another text. The sender may know that its own is later.
     Contested(OfferOutcome, TextVersion),
 }
 
@@ -78,8 +79,11 @@ pub struct LeaseOffer {
     pub(crate) is_deadline_final: bool,
     /// The text comes from a node that was cut off while the cluster went on, so the client may have changed it elsewhere.
     pub(crate) is_outdated: bool,
-    /// Another text that the client may have registered. The home asks the client to settle that.
+    /// Unused. It holds a place in the layout of protocol 16.
     pub(crate) rival_text: Option<Arc<str>>,
+    /// What the client's heartbeats describe, unless that is the text. A link carries it in the trailer.
+    #[serde(skip)]
+    pub(crate) described: Option<HeartbeatDigest>,
     /// At least this time has passed since the client last sent the text. Unlike the silence, nothing else restarts it.
     pub(crate) text_age: Duration,
 }
@@ -109,8 +113,17 @@ pub enum OfferOutcome {
     Declined,
 }
 
-/// The first link protocol in which the proofs of the caller follow a lease message.
-const PROOF_PROTOCOL: u8 = 17;
+/// The first link protocol in which a [`LeaseTrailer`] follows a lease message.
+const TRAILER_PROTOCOL: u8 = 17;
+
+/// The parts of a message that protocol 16 lacks.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct LeaseTrailer {
+    /// Those of the caller of a request.
+    proofs: Option<[Proof; 2]>,
+    described: Option<HeartbeatDigest>,
+    is_full_heartbeat_due: bool,
+}
 
 /// Lets a caller from a link without proofs rest on the current secret of its key, so that the next
 /// change of that secret ends its lease.
@@ -123,7 +136,7 @@ fn assume_proofs(caller: &mut Caller, keys: &AccessKeys) {
 }
 
 impl LeaseMessage {
-    /// Encodes the message for a link with this protocol. The proofs of its caller follow it.
+    /// Encodes the message for a link with this protocol.
     pub fn encode(&self, protocol: u8) -> Vec<u8> {
         // `serialize` would walk the message twice, first for its size.
         let mut bytes = Vec::with_capacity(USUAL_MESSAGE_BYTES);
@@ -132,10 +145,19 @@ impl LeaseMessage {
             | LeaseContent::Offer(LeaseOffer { holder: caller, .. }) => Some(caller.proofs()),
             _ => None,
         };
-        let options = bincode::DefaultOptions::new();
+        let (mut trailer, mut plain) = (LeaseTrailer { proofs, ..LeaseTrailer::default() }, None);
+        match self.content {
+            LeaseContent::Offer(ref offer) => trailer.described = offer.described,
+            LeaseContent::Written(LeaseReply::FullHeartbeatDue { interval_ms }) => {
+                let content = LeaseContent::Written(LeaseReply::Renewed { interval_ms });
+                (trailer.is_full_heartbeat_due, plain) = (true, Some(Self { content, ..*self }));
+            }
+            _ => {}
+        }
+        let (message, options) = (plain.as_ref().unwrap_or(self), bincode::DefaultOptions::new());
         let written = match protocol {
-            PROOF_PROTOCOL.. => options.serialize_into(&mut bytes, &(self, proofs)),
-            _ => options.serialize_into(&mut bytes, self),
+            TRAILER_PROTOCOL.. => options.serialize_into(&mut bytes, &(message, trailer)),
+            _ => options.serialize_into(&mut bytes, message),
         };
         written.expect("plain data without a size limit always serializes");
         bytes
@@ -144,14 +166,23 @@ impl LeaseMessage {
     /// Decodes a message from a link with this protocol. Returns `None` if it is malformed.
     pub fn decode(bytes: &[u8], protocol: u8, keys: &AccessKeys) -> Option<Self> {
         let options = bincode::DefaultOptions::new();
-        if protocol < PROOF_PROTOCOL {
+        if protocol < TRAILER_PROTOCOL {
             let mut message: Self = options.deserialize(bytes).ok()?;
             message.caller_mut().into_iter().for_each(|caller| assume_proofs(caller, keys));
             return Some(message);
         }
-        let (mut message, proofs): (Self, Option<[Proof; 2]>) = options.deserialize(bytes).ok()?;
+        let (mut message, trailer): (Self, LeaseTrailer) = options.deserialize(bytes).ok()?;
+        match &mut message.content {
+            LeaseContent::Offer(offer) => offer.described = trailer.described,
+            LeaseContent::Written(reply) if trailer.is_full_heartbeat_due => {
+                if let LeaseReply::Renewed { interval_ms } = *reply {
+                    *reply = LeaseReply::FullHeartbeatDue { interval_ms };
+                }
+            }
+            _ => {}
+        }
         if let Some(caller) = message.caller_mut() {
-            caller.set_proofs(proofs?);
+            caller.set_proofs(trailer.proofs?);
         }
         Some(message)
     }
@@ -212,7 +243,7 @@ mod tests {
         let call = CallId { from: NodeCore { node: NodeId(1), core: CoreId(2) }, number: 7 };
         let sent = LeaseMessage { call, content: LeaseContent::Write(write) };
 
-        let proofs = [PROOF_PROTOCOL - 1, PROOF_PROTOCOL].map(|protocol| {
+        let proofs = [TRAILER_PROTOCOL - 1, TRAILER_PROTOCOL].map(|protocol| {
             let received = LeaseMessage::decode(&sent.encode(protocol), protocol, guard.keys());
             received.unwrap().caller_mut().unwrap().proofs()[0]
         });

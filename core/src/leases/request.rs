@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_protocol::model::lifetime::Lifetime;
+use rollcall_protocol::model::lifetime::{HeartbeatDigest, Lifetime};
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::model::traffic::ClientTraffic;
 use rollcall_protocol::nacos::Instance;
@@ -26,7 +26,7 @@ pub struct LeaseTerms {
 }
 
 impl LeaseTerms {
-    fn of_instance(instance: &Instance) -> Self {
+    pub(super) fn of_instance(instance: &Instance) -> Self {
         let timer =
             |timer: HeartbeatTimer| timer.of(instance).min(limits::NACOS_HEARTBEAT_EXPIRY_MAX);
         Self {
@@ -60,6 +60,17 @@ impl LeaseTerms {
         } else {
             Lifetime::Default
         }
+    }
+
+    /// The digest of a heartbeat that describes this instance.
+    pub(super) fn digest(&self) -> Option<HeartbeatDigest> {
+        Instance::parse(&self.text).map(|it| HeartbeatDigest::new(it.weight, it.metadata.iter()))
+    }
+
+    /// These terms with the weight and the metadata of a full heartbeat. It has no other state, such as `enabled`.
+    pub(super) fn updated_by(&self, heartbeat: &Self) -> Option<Self> {
+        let Instance { weight, metadata, .. } = Instance::parse(&heartbeat.text)?;
+        Some(Self::of_instance(&Instance { weight, metadata, ..Instance::parse(&self.text)? }))
     }
 
     /// The text to publish while the renewal is overdue.
@@ -228,4 +239,10 @@ pub enum LeaseReply {
     Ended,
     /// The caller has no such lease.
     Unknown,
+    /// Like `Renewed`, and the next heartbeat should describe the instance. A link carries it as `Renewed` and a flag.
+    #[serde(skip)]
+    FullHeartbeatDue {
+        /// How often the client should renew.
+        interval_ms: u32,
+    },
 }

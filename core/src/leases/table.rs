@@ -5,6 +5,7 @@
 //! s, a registration gets 503 only if its client keeps registering instead of sending heartbeats. The other nodes
 //! restart their Nacos heartbeat timeouts once, which gives clients time to move.
 
+mod heartbeats;
 mod invariants;
 mod offers;
 mod publishes;
@@ -25,7 +26,7 @@ use super::ended::EndedLeases;
 use super::event::LeaseEffect;
 use super::key::{LeaseClient, LeaseKey};
 use super::lease::Publication;
-use super::message::{CallId, LeaseContent, LeaseOffer};
+use super::message::{CallId, LeaseContent, LeaseOffer, LeaseWrite};
 use super::request::LeaseReply;
 use super::store::LeaseStore;
 use crate::access::Caller;
@@ -41,6 +42,8 @@ pub(super) struct LeaseTable {
     pub(super) ended: EndedLeases,
     /// The publishes that await their result, by number.
     publishing: BTreeMap<u64, PendingPublish>,
+    /// The heartbeats of unknown leases that await their [`LeaseEffect::FindListed`], by number.
+    unknown: BTreeMap<u64, (CallId, LeaseWrite)>,
     last_number: u64,
     pub(super) timers: LeaseTimers,
     /// The latest nodes that have left in an orderly stop, and have not returned.
@@ -77,6 +80,7 @@ impl LeaseTable {
             store: LeaseStore::default(),
             ended: EndedLeases::default(),
             publishing: BTreeMap::new(),
+            unknown: BTreeMap::new(),
             last_number: 0,
             timers: LeaseTimers::default(),
             stopped_nodes: VecDeque::new(),
@@ -123,7 +127,7 @@ impl LeaseTable {
         self.store.update_all(|key, lease| {
             let placement = homes.place(&key.client.subject);
             if may_lack_changes {
-                lease.doubt();
+                lease.heartbeats.doubt();
             }
             // A removed node already offers its leases.
             if is_removed || has_rejoined {

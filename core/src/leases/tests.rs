@@ -1,6 +1,7 @@
 //! Tests of leases on one node. Those with several nodes are in `homes`.
 
 mod cluster;
+mod heartbeats;
 mod homes;
 mod overload;
 
@@ -16,6 +17,7 @@ use cluster::TestCluster;
 
 const REGISTERED: LeaseReply = LeaseReply::Registered { interval_ms: 5_000 };
 const RENEWED: LeaseReply = LeaseReply::Renewed { interval_ms: 5_000 };
+const FULL_DUE: LeaseReply = LeaseReply::FullHeartbeatDue { interval_ms: 5_000 };
 const LIGHT: bool = false;
 const FULL: bool = true;
 const ADDRESS: &str = "10.0.0.7:80";
@@ -281,7 +283,7 @@ fn a_change_that_exceeds_a_limit_leaves_the_lease_as_it_was() {
         let reply = cluster.request(1, &caller(None), register("10.0.0.7:80?v=2"));
 
         assert!(matches!(reply, Some(Err(refusal)) if refusal.kind == kind));
-        assert_eq!(cluster.send(1, beat(ADDRESS, LIGHT)), RENEWED);
+        assert_eq!(cluster.send(1, beat(ADDRESS, LIGHT)), FULL_DUE);
         assert_eq!(cluster.texts(), [ADDRESS]);
         cluster.wait(15_000);
         assert_eq!(cluster.texts(), [UNHEALTHY]);

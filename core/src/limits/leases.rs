@@ -57,15 +57,19 @@ pub const NACOS_POLLS_FORWARDED_MAX: usize = 64 << 10;
 
 /// Maximum number of stopped nodes whose return a core's leases expect. The oldest is forgotten.
 pub const LEASE_STOPPED_NODES_MAX: usize = 64;
-/// How many heartbeats ask a client to register again when nodes may disagree about its instance.
-pub const LEASE_DISPUTE_ASKS_MAX: u8 = 3;
+/// How many responses in a row ask a client for a full heartbeat. One of them may be lost.
+pub const LEASE_FULL_HEARTBEAT_REQUESTS: u8 = 2;
+/// How long the heartbeat of an unknown instance waits for the list that may have it. It then fails.
+pub const LEASE_LISTING_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often the heartbeats that wait for a list are checked.
+pub const LEASE_LISTING_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a node that is cut off answers the registration of a known instance with 503, like a heartbeat. Afterwards an
 /// application that reaches no other node can restart.
 pub const LEASE_SEND_ON_TIME: Duration = Duration::from_secs(20);
 /// A registration replaces one that seems newer, and whose node is lost only afterwards, if it is at most this old. Covers a
 /// failover and the difference of the clocks.
 pub const REPLACEMENT_AGE_MS_MAX: u64 = 4_000;
-/// A deregistration also applies to a node that is declared down within this time. Covers an election and a failover.
+/// A deregistration also applies to a node that is declared down within this time, or that is silent until then.
 pub const DEREGISTERED_CLAIM_TIME: Duration = Duration::from_secs(10);
 /// Maximum number of registrations per core that are remembered for that. A further one gets its grace period.
 pub const DEREGISTERED_CLAIMS_MAX: usize = 16 << 10;

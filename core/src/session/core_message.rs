@@ -18,6 +18,7 @@ use rollcall_protocol::model::version::DatumVersion;
 use super::refusal::RefusalReason;
 use super::response::ReplyTo;
 use crate::access::Revocation;
+use crate::leases::Listing;
 
 pub use crate::query::topic::Projection;
 
@@ -95,6 +96,8 @@ pub enum BarrierKind {
     Lookup(Box<ListLookup>),
     /// The owner has a change from another node, which this node is about to acknowledge.
     Write,
+    /// Its result is the listed registration with this id, as it was published.
+    Listing(Box<RegisterId>),
 }
 
 /// What a read asks for.
@@ -168,6 +171,8 @@ pub enum BarrierResult {
     PushesStopped,
     /// The result of a lookup by a client whose pushes are stopped.
     Pinned(Box<PinnedList>),
+    /// The result of [`BarrierKind::Listing`].
+    Listed(Listing),
 }
 
 /// A gRPC call that replaces its connection's instances of a service.

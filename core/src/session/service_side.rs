@@ -14,6 +14,7 @@ mod failover;
 mod interests;
 mod list_requests;
 mod list_source;
+mod listings;
 mod overrides;
 mod pinned;
 mod prefetch;

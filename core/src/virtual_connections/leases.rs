@@ -19,10 +19,11 @@ use crate::access::{Caller, Grant, HeldRegistration, check_name};
 use crate::leases::homes::Homes;
 use crate::leases::{
     LeaseClient, LeaseEffect, LeaseEvent, LeaseKey, LeaseMessage, LeaseReply, LeaseRequest, Leases,
-    PublishError,
+    Listing, PublishError,
 };
 use crate::limits;
 use crate::session::RefusalReason;
+use crate::session::core_message::{Barrier, BarrierKind};
 use crate::session::request::{ClientRequest, RegistrationInfo};
 
 /// Most events have no more effects than this.
@@ -153,7 +154,7 @@ impl<H: TableHost> VirtualConnections<H> {
 
     /// The responses that follow a deregistration wait until the owner has it.
     pub(super) fn perform_lease_effects(&mut self, mut effects: Vec<LeaseEffect>) {
-        let (mut deregistration, mut responses, mut refused) = (None, Vec::new(), Vec::new());
+        let (mut deregistration, mut responses, mut results) = (None, Vec::new(), Vec::new());
         for effect in effects.drain(..) {
             match effect {
                 response if deregistration.is_some() && response.is_response() => {
@@ -169,11 +170,17 @@ impl<H: TableHost> VirtualConnections<H> {
                 LeaseEffect::Publish { number, key, holder, text, lifetime, cause } => {
                     match self.publish_lease(&key, &holder, &text, lifetime, cause) {
                         Ok(request) => drop(self.pending.insert(request, Pending::Lease(number))),
-                        Err(refusal) => refused.push((number, PublishError::Refused(refusal))),
+                        Err(refusal) => results.push(LeaseEvent::Published(
+                            number,
+                            Err(PublishError::Refused(refusal)),
+                        )),
                     }
                 }
                 LeaseEffect::Check { key, holder, text, lifetime } => {
                     self.check_listed(&key, &holder, &text, lifetime);
+                }
+                LeaseEffect::FindListed { number, key, caller } => {
+                    results.extend(self.find_listed(number, &key, &caller));
                 }
                 LeaseEffect::Remove { key, holder, cause } => {
                     let held = self.registration_of(&key, &holder);
@@ -201,8 +208,27 @@ impl<H: TableHost> VirtualConnections<H> {
         if let Some(request) = deregistration {
             self.pending.insert(request, Pending::LeaseEnd(responses));
         }
-        for (number, error) in refused {
-            self.on_lease_event(LeaseEvent::Published(number, Err(error)));
+        for event in results {
+            self.on_lease_event(event);
+        }
+    }
+
+    /// Asks the home core of the service. Returns the result if there is one at once.
+    fn find_listed(&mut self, request: u64, key: &LeaseKey, caller: &Caller) -> Option<LeaseEvent> {
+        let Ok(grant) = self.options.guard.authorize(caller, Permission::Publish, key.service())
+        else {
+            return Some(LeaseEvent::Listed(request, Listing::Unknown));
+        };
+        let kind = BarrierKind::Listing(Box::new(grant.scope(&key.register_id())));
+        let number = self.next_number();
+        self.pending.insert(number, Pending::Lease(request));
+        self.barriers.push(Barrier { number, service: key.service().clone(), kind });
+        None
+    }
+
+    pub(super) fn on_listing(&mut self, number: u32, listing: Listing) {
+        if let Some(Pending::Lease(request)) = self.pending.remove(&number) {
+            self.on_lease_event(LeaseEvent::Listed(request, listing));
         }
     }
 

@@ -31,7 +31,7 @@ pub(super) enum Pending<C> {
     Write(usize, Option<Publication>),
     /// A write call that involves several instances.
     Batch(Box<SentBatch>),
-    /// The lease machine's publish with this number.
+    /// The lease machine's publish or lookup with this number.
     Lease(u64),
     /// The responses to the deregistration of a lease.
     LeaseEnd(Vec<LeaseEffect>),
@@ -54,6 +54,7 @@ impl<H: TableHost> VirtualConnections<H> {
             BarrierResult::UnconfirmedFloor(version) => (version, false),
             BarrierResult::ListReady => return self.ask_again(number),
             BarrierResult::LookedUp(list) => return self.on_looked_up(number, list),
+            BarrierResult::Listed(listing) => return self.on_listing(number, listing),
             BarrierResult::PushesStopped => return self.on_pushes_stopped(number),
             BarrierResult::Pinned(list) => return self.on_pinned(number, *list),
         };

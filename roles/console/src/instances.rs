@@ -7,7 +7,6 @@ use maud::{Markup, html};
 use rollcall_admin::api::instances as api;
 use rollcall_admin::auth::member::check_addresses;
 use rollcall_admin::operations::overrides::instances_of;
-use rollcall_admin::queries::failovers;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::MetaState;
@@ -115,7 +114,8 @@ pub async fn offline_page(context: &PageContext<'_>) -> Result<Markup, ApiError>
     let (service, address) = (&api::service(context.params)?, &api::address(context.params)?);
     let target = Target { context, service, address };
     let is_remote = remote::may_change(context, service)
-        && instances_of(context.node, service, Some(address)).await.is_ok_and(|it| it.is_empty());
+        && instances_of(context.node, service, Some(address)).await.is_ok_and(|it| it.is_empty())
+        && !remote::instances_at(context, service, address).await.is_empty();
     Ok(html! { section.ask {
         h1 { (text("instances.offline_question")) }
         (target.heading())
@@ -145,8 +145,7 @@ pub async fn edit_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let mut instances = instances_of(context.node, service, Some(address)).await?;
     let may_be_remote = instances.is_empty() && remote::may_change(context, service);
     if may_be_remote {
-        let remote = failovers::of_service(context.node, service).await.into_iter();
-        instances.extend(remote.flat_map(|it| it.instances).filter(|it| it.address == *address));
+        instances = remote::instances_at(context, service, address).await;
     }
     Ok(html! {
         h1 { (text("common.edit_instance")) }
@@ -194,6 +193,7 @@ fn forms_without_state(target: &Target<'_>) -> Markup {
 fn weight_pane(target: &Target<'_>, weight: Option<f64>) -> Markup {
     let form = html! { form.search method="post" action=(target.link(INSTANCE)) {
         label { span { (text("instances.weight")) } input type="number" name="weight" min="0" max="10000" step="any" required value=[weight]; }
+        @if weight.is_none() && target.context.user.may_operate { label.check { input type="checkbox" name="pinned" value="true"; (text("instances.pin")) } }
         button { (text("instances.set_weight")) }
     } };
     parts::pane(text("instances.share"), None, &form)

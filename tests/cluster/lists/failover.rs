@@ -275,7 +275,11 @@ fn an_override_of_a_remote_instance_is_pinned_and_lasts_between_failovers() {
     provide(&east, "Shop", LOCAL);
     let mut consumers = Consumers::of(&east, dns, &[LOCAL]);
 
-    run(&east, &format!("instance offline Shop {REMOTE}:80"));
+    // The address may be that of a local instance that has just died.
+    let unlisted =
+        Cli::line(&format!("instance offline Shop {REMOTE}:80")).at(east.addresses.session);
+    assert!(unlisted.result().is_err_and(|it| it.contains("no instance is registered")));
+    run(&east, &format!("instance offline Shop {REMOTE}:80 --pin"));
 
     assert_eq!(run_json(&east, "instance overrides")["overrides"][0]["pinned"], true);
     withdraw(&east, "Shop", LOCAL);

@@ -378,6 +378,37 @@ fn overrides_hold_on_every_node_through_concurrent_changes_and_a_failover() {
 }
 
 #[test]
+fn no_offline_request_around_a_deregistration_hits_the_next_instance() {
+    let cluster = Cluster::new();
+    let nodes = cluster.start_all_with_nacos();
+    let services = Vec::from_iter((0..36).map(|it| format!("shop-{it}")));
+
+    for (index, service) in services.iter().enumerate() {
+        let (provider, operator) = (&nodes[index % 3], &nodes[index / 3 % 3]);
+        assert_eq!(nacos(provider, "POST", service, A, ""), 200);
+        if index % 2 == 0 {
+            change(operator, service, A, "enabled=false");
+        }
+        assert_eq!(nacos(provider, "DELETE", service, A, ""), 200);
+        if index % 2 == 1 {
+            change(operator, service, A, "enabled=false");
+        }
+    }
+    // A weight is meant for the next instance.
+    assert_eq!(nacos(&nodes[0], "POST", "weighted", A, ""), 200);
+    assert_eq!(nacos(&nodes[0], "DELETE", "weighted", A, ""), 200);
+    change(&nodes[1], "weighted", A, "weight=2");
+
+    for service in services.iter().map(String::as_str).chain(["weighted"]) {
+        let long_lived = "metadata=%7B%22preserved.ip.delete.timeout%22:%223600000%22%7D";
+        assert_eq!(nacos(&nodes[0], "POST", service, A, long_lived), 200);
+    }
+    let shown = |service: &str| listed(&nodes[0], service).unwrap_or_default();
+    eventually("the next instances are listed", || services.iter().all(|it| shown(it).len() == 1));
+    eventually("the weight applies", || shown("weighted").iter().any(|it| it.contains("weight=2")));
+}
+
+#[test]
 fn a_new_override_right_after_a_deregistration_stays_on_a_cluster() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();

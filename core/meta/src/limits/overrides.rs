@@ -4,6 +4,10 @@ use std::time::Duration;
 
 /// An override that is not pinned ends when its instance has been gone for this long.
 pub const OVERRIDE_TTL: Duration = Duration::from_secs(60);
+/// An override that reaches the owner of a service this soon after a deregistration is meant for the instance that has left.
+pub const RECENT_DEREGISTRATION_TIME: Duration = Duration::from_secs(10);
+/// Maximum memory of the deregistrations that a core remembers for that time. The oldest is forgotten.
+pub const RECENT_DEREGISTRATION_BYTES_MAX: usize = 2 << 20;
 /// Maximum size that the metadata of an override adds to an instance, in any encoding of a list.
 pub const OVERRIDE_METADATA_BYTES_MAX: usize = 8 << 10;
 /// Maximum number of keys that have an override at one address of a service.

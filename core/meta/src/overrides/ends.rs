@@ -15,7 +15,7 @@ use rollcall_protocol::model::publisher::{Publisher, Publishers};
 use rollcall_protocol::model::version::DatumVersion;
 
 use super::ending::{EndReason, Ending};
-use super::record::{Author, Override, Scope};
+use super::record::{Author, Override, Registration, Scope};
 use super::service::ServiceOverrides;
 
 /// A service and an address.
@@ -84,6 +84,39 @@ impl OverrideEnds {
         };
         for address in &addresses {
             self.end(overrides, address, owner, EndReason::Deregistered);
+        }
+    }
+
+    /// Ends the overrides that were made for a deregistered publisher, also after it has left. `successor` has its id now.
+    pub fn on_removed_at_owner(
+        &mut self,
+        overrides: &ServiceOverrides,
+        publisher: &Publisher,
+        successor: Option<&Publisher>,
+    ) {
+        let owner = Scope::of_publisher(publisher);
+        let is_gone = |it: &Registration| {
+            it.id == publisher.register_id.digest()
+                && it.registered_ms <= publisher.registered.wall_ms()
+                && successor.is_none_or(|next| next.registered.wall_ms() != it.registered_ms)
+        };
+        for address in InstanceAddress::all_of(publisher) {
+            let Some(stored) = overrides.get(&address) else {
+                continue;
+            };
+            let recorded = stored.entries().iter().filter_map(|it| it.registration(owner));
+            let mut recorded = recorded.filter(|it| !it.is_expected()).peekable();
+            let is_for_it = match recorded.peek() {
+                Some(_) => recorded.all(is_gone),
+                // A shutdown may take its instance offline too late. A weight is meant for the next one.
+                None => stored.applying_to(owner).is_some_and(|entry| {
+                    entry.edits.enabled == Some(false)
+                        && entry.registrations.iter().all(Registration::is_expected)
+                }),
+            };
+            if is_for_it {
+                self.end(overrides, &address, owner, EndReason::Deregistered);
+            }
         }
     }
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::names::mix;
+
 /// What an owner must know of a client in order to wait for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lifetime {
@@ -16,13 +18,28 @@ pub enum Lifetime {
     Lease(Seconds),
     /// A lease that has lost its home, and has this much time left.
     LeaseLeft(Seconds),
+    /// Like `Default`, for a Nacos instance whose heartbeats describe another weight or other metadata than it has.
+    Edited(HeartbeatDigest),
+}
+
+/// A digest of the weight and the metadata in a full heartbeat. It is stored, so it must never change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeartbeatDigest(u16);
+
+impl HeartbeatDigest {
+    /// Computes it from the weight, and from the keys and values in their order.
+    pub fn new<'a>(weight: f64, metadata: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
+        let bytes = metadata.flat_map(<[&str; 2]>::from).flat_map(|it| it.bytes().chain([0]));
+        let hash = bytes.fold(mix(weight.to_bits()), |hash, byte| mix(hash ^ u64::from(byte)));
+        Self((hash & SECONDS_MASK) as u16)
+    }
 }
 
 impl Lifetime {
     /// How long the publisher is awaited, if it has a time of its own.
     pub fn time_left(self) -> Option<Duration> {
         match self {
-            Self::Default => None,
+            Self::Default | Self::Edited(_) => None,
             Self::SlowClient(left) | Self::Lease(left) | Self::LeaseLeft(left) => Some(left.into()),
         }
     }
@@ -36,7 +53,7 @@ impl Lifetime {
     pub fn after(self, waited: Duration) -> Self {
         let left = self.time_left().unwrap_or_default().saturating_sub(waited).into();
         match self {
-            Self::Default => self,
+            Self::Default | Self::Edited(_) => self,
             Self::SlowClient(_) => Self::SlowClient(left),
             Self::Lease(_) | Self::LeaseLeft(_) => Self::LeaseLeft(left),
         }
@@ -79,6 +96,7 @@ impl Registered {
             Lifetime::SlowClient(left) => (1, left),
             Lifetime::Lease(ttl) => (2, ttl),
             Lifetime::LeaseLeft(left) => (3, left),
+            Lifetime::Edited(HeartbeatDigest(digest)) => (4, Seconds(digest & SECONDS_MASK as u16)),
         };
         Self(kind << KIND_SHIFT | u64::from(seconds) << SECONDS_SHIFT | wall_ms & TIME_MASK)
     }
@@ -95,6 +113,7 @@ impl Registered {
             1 => Lifetime::SlowClient(seconds),
             2 => Lifetime::Lease(seconds),
             3 => Lifetime::LeaseLeft(seconds),
+            4 => Lifetime::Edited(HeartbeatDigest(seconds.0)),
             _ => Lifetime::Default,
         }
     }

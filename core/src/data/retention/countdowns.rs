@@ -88,7 +88,7 @@ impl Countdowns {
 /// Gives a publisher from the journal its time to return. A lease that had no home before the restart gets no more.
 pub(super) fn on_restored(publisher: &mut Arc<Publisher>, return_grace: Duration) {
     let lifetime = match publisher.registered.lifetime() {
-        Lifetime::Default | Lifetime::LeaseLeft(_) => return,
+        Lifetime::Default | Lifetime::Edited(_) | Lifetime::LeaseLeft(_) => return,
         Lifetime::Lease(ttl) => Lifetime::LeaseLeft(return_grace.max(ttl.into()).into()),
         Lifetime::SlowClient(_) => Lifetime::SlowClient(
             ClientTimes::SLOW_GRPC.grace_under(return_grace, limits::RESTART_GRACE).into(),

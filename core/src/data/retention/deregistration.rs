@@ -15,7 +15,7 @@ use rollcall_cluster::history::Cause;
 use rollcall_cluster::slots::SlotTable;
 use rollcall_protocol::instance_text::is_lease;
 use rollcall_protocol::machine::{Instant, Now};
-use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeCore, RegisterId};
+use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
 use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
 
 use crate::data::claims::is_overdue_lease;
@@ -233,7 +233,7 @@ pub(in crate::data) fn report_again<T: Topology>(
     out: &mut Vec<Effect>,
 ) {
     writer.state.retention.deregistered.expire(now);
-    for (_, claim) in &writer.state.retention.deregistered.0 {
+    for LeftClaim { claim, .. } in &writer.state.retention.deregistered.0 {
         if session.node == { claim.holder.node } && claim.is_pending(&writer.state.datums) {
             claim.report(writer.topology, session, out);
         }
@@ -327,20 +327,44 @@ impl DeregisteredClaim {
     }
 }
 
-/// The claims that were left to their sessions. A session may be down although the table still has it.
+/// The claims that were left to their sessions. A session may be down although the table still has it: without a Raft
+/// majority, for any length of time. So a claim is forgotten only once its session has shown that it runs.
 #[derive(Debug, Default)]
-pub(in crate::data) struct DeregisteredClaims(VecDeque<(Instant, DeregisteredClaim)>);
+pub(in crate::data) struct DeregisteredClaims(VecDeque<LeftClaim>);
+
+#[derive(Debug)]
+struct LeftClaim {
+    claim: DeregisteredClaim,
+    since: Instant,
+    until: Instant,
+}
 
 impl DeregisteredClaims {
     fn push(&mut self, now: Instant, claim: DeregisteredClaim) {
-        self.expire(now);
+        while self.0.pop_front_if(|it| it.until <= now).is_some() {}
         if self.0.len() < limits::DEREGISTERED_CLAIMS_MAX {
-            self.0.push_back((now + limits::DEREGISTERED_CLAIM_TIME, claim));
+            // A replacement is ordered by the clocks, which say less and less.
+            let time = match claim.replaced_by {
+                Some(_) => limits::DEREGISTERED_CLAIM_TIME,
+                None => limits::MISSING_NODE_TTL,
+            };
+            self.0.push_back(LeftClaim { claim, since: now, until: now + time });
         }
     }
 
     fn expire(&mut self, now: Instant) {
-        while self.0.pop_front_if(|(until, _)| *until <= now).is_some() {}
+        self.0.retain(|it| now < it.until);
+    }
+
+    /// Notes the periodic digests of a session.
+    pub(in crate::data) fn on_session_alive(&mut self, now: Instant, node: NodeId) {
+        for left in self.0.iter_mut().filter(|it| node == { it.claim.holder.node }) {
+            // Digests that were on their way prove nothing.
+            if now.since(left.since) >= limits::NACOS_FORWARD_TIMEOUT {
+                left.until = left.until.min(left.since + limits::DEREGISTERED_CLAIM_TIME);
+            }
+        }
+        self.expire(now);
     }
 
     /// Takes those whose sessions are not in `table`.
@@ -353,7 +377,7 @@ impl DeregisteredClaims {
         let is_up =
             |holder: Holder| table.session(holder.node) == Some(Incarnation(holder.incarnation));
         let lost: VecDeque<_>;
-        (self.0, lost) = self.0.drain(..).partition(|(_, claim)| is_up(claim.holder));
-        lost.into_iter().map(|(_, claim)| claim).filter(|claim| claim.ends_with_session)
+        (self.0, lost) = self.0.drain(..).partition(|it| is_up(it.claim.holder));
+        lost.into_iter().map(|it| it.claim).filter(|claim| claim.ends_with_session)
     }
 }

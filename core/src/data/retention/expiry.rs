@@ -3,7 +3,6 @@
 use rollcall_cluster::history::Cause;
 use rollcall_cluster::slots::Slot;
 use rollcall_protocol::machine::{Instant, Now};
-use rollcall_protocol::model::lifetime::Lifetime;
 use rollcall_protocol::model::names::{DataInfoId, NodeCore};
 use rollcall_protocol::model::publisher::{Holder, Publisher};
 
@@ -80,7 +79,7 @@ fn remove_expired(writer: &mut ShardWriter<'_, impl Topology>, now: Now) {
 }
 
 fn ends_with_comeback(publisher: &Publisher) -> bool {
-    publisher.awaits_client() && publisher.registered.lifetime() == Lifetime::Default
+    publisher.awaits_client() && publisher.registered.lifetime().time_left().is_none()
 }
 
 /// Looks for an obstacle at the deadline of a comeback. Returns whether one postpones it.

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use rollcall_protocol::model::lifetime::Lifetime;
 use rollcall_protocol::model::names::{DataInfoId, NodeCore};
 use rollcall_protocol::model::publisher::{Holder, Publisher};
 
@@ -111,7 +110,7 @@ fn untimed_state(
     } else if matches!(retention.comeback, ComebackPhase::Pending) || !is_listed(datum, claim) {
         // Its timer starts when clients can reach the shard, or when it is listed.
         return None;
-    } else if claim.registered.lifetime() == Lifetime::Default {
+    } else if claim.registered.lifetime().time_left().is_none() {
         let is_running = retention.comeback.running().is_some();
         ("awaited", is_running || retention.expired_services.contains(service))
     } else {

@@ -10,9 +10,6 @@ impl Lease {
         if !self.terms.has_health() && self.is_overdue() {
             return Err("a provider is overdue");
         }
-        if !self.terms.has_health() && self.dispute.is_some() {
-            return Err("a provider has a dispute");
-        }
         if self.unchecked_renewals >= limits::LEASE_RENEWALS_PER_CHECK {
             return Err("a check was skipped");
         }

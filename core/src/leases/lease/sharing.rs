@@ -113,8 +113,6 @@ impl Lease {
         outage_ended_at: Instant,
     ) -> LeaseOffer {
         self.sharing.next_offer = NextOffer::AfterResponse;
-        // The dispute follows the lease, because only a home that publishes it can ask the client.
-        let is_at_home = self.is_misplaced() && self.is_shared();
         LeaseOffer {
             key: key.clone(),
             holder: self.holder.clone(),
@@ -123,7 +121,8 @@ impl Lease {
             silence: now.since(self.renewed_at.max(outage_ended_at)),
             is_deadline_final: !self.can_be_extended(),
             is_outdated: self.freshness.is_outdated(),
-            rival_text: if is_at_home { self.rival_text() } else { None },
+            rival_text: None,
+            described: self.heartbeats.differing,
             text_age: now.since(self.written_at),
         }
     }

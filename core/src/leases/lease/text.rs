@@ -1,5 +1,5 @@
-//! Decides which text of a lease wins if nodes disagree. The later stamp does, unless its node was cut off, or the ages of a
-//! provider's texts prove the clocks wrong. Where stamps cannot tell, a Nacos client is asked to register again.
+//! Decides which text of a lease wins if nodes disagree. The later stamp does, unless its node was cut off, or the ages of the
+//! texts prove the stamps wrong: clocks differ, and heartbeats raise a stamp without repeating the text.
 //!
 //! | From | Event | [`Freshness`] |
 //! |---|---|---|
@@ -8,13 +8,10 @@
 //! | any | It adopts an outdated offer | `Inherited`, which notes `SentOn` |
 //! | any | It adopts another offer | `SentOn` if it was that or has noted it, or else `Current` |
 //! | `Inherited` | The client renews | `SentOn` if it has noted that, or else `Current` |
-//! | `Outdated` | A current text turns out to be older than that of the provider here | `Current` |
+//! | `Outdated` | A current text turns out to be older than the one here | `Current` |
 //! | any | The node accepts a registration, or the partner knows only an earlier deregistration | `Current` |
 
-use std::sync::Arc;
-
 use rollcall_protocol::machine::Instant;
-use rollcall_protocol::nacos::Instance;
 
 use super::{Lease, SharedState};
 use crate::leases::homes::HomeCandidate;
@@ -79,15 +76,6 @@ impl TextRank {
     }
 }
 
-/// A doubt about the text of a lease.
-#[derive(Debug, Default)]
-pub(super) struct Dispute {
-    /// The other text, if this node has seen one.
-    rival: Option<Arc<str>>,
-    /// How often the client was asked to register again.
-    asked: u8,
-}
-
 impl Lease {
     /// The stamp of this lease's registration, if that has another text and is clearly later than `stamp`.
     pub(in crate::leases) fn later_change(&self, terms: &LeaseTerms, stamp: u64) -> Option<u64> {
@@ -97,34 +85,8 @@ impl Lease {
         if is_later && self.terms.text != terms.text { Some(self.registered_stamp) } else { None }
     }
 
-    /// Has the next heartbeat ask for the instance again. The renewals of a provider repeat its text.
-    pub(in crate::leases) fn doubt(&mut self) {
-        if self.terms.has_health() {
-            self.dispute.get_or_insert_default();
-        }
-    }
-
-    /// Whether a heartbeat should lead to a new registration, to settle a dispute. `described` is the
-    /// instance of a full heartbeat, which may omit fields.
-    pub(in crate::leases) fn needs_registration(&mut self, described: Option<&LeaseTerms>) -> bool {
-        let Some(dispute) = &mut self.dispute else {
-            return false;
-        };
-        if let Some(described) = described {
-            return dispute.rival.as_ref() == Some(&described.text);
-        }
-        dispute.asked = dispute.asked.saturating_add(1);
-        // An SDK registers again from the data of its heartbeats, which would enable the instance.
-        dispute.asked <= limits::LEASE_DISPUTE_ASKS_MAX
-            && Instance::parse(&self.terms.text).is_some_and(|instance| instance.enabled)
-    }
-
     pub(in crate::leases) fn awaits_repeat(&self) -> bool {
         self.awaits_repeat
-    }
-
-    pub(super) fn rival_text(&self) -> Option<Arc<str>> {
-        self.dispute.as_ref()?.rival.clone()
     }
 
     fn text_rank(&self) -> TextRank {
@@ -136,12 +98,12 @@ impl Lease {
         TextVersion { stamp: self.stamp, is_outdated, age: now.since(self.written_at) }
     }
 
-    /// Whether this is the lease of a provider, with other terms than these. Each request of a provider has its terms.
+    /// Whether this lease has other terms than these.
     pub(in crate::leases) fn contests(&self, terms: &LeaseTerms) -> bool {
-        !self.terms.has_health() && self.terms != *terms
+        self.terms != *terms
     }
 
-    /// Lets a provider's text outrank that of another node if it is the later one, whatever the clocks show. A delay only
+    /// Lets the text outrank that of another node if it is the later one, whatever the clocks show. A delay only
     /// makes the rival look more recent, so it cannot mislead the node that has received the client's request.
     pub(in crate::leases) fn outrank_if_later(&mut self, now: Instant, rival: TextVersion) {
         let has_lost_by_partition = self.freshness == Freshness::Outdated && !rival.is_outdated;
@@ -155,7 +117,7 @@ impl Lease {
         }
     }
 
-    /// Corrects the ranks of two texts of a provider by their ages. That of a node which was cut off can win after all.
+    /// Corrects the ranks of two texts by their ages. That of a node which was cut off can win after all.
     pub(in crate::leases) fn order_by_age(&mut self, now: Instant, offer: &mut LeaseOffer) {
         if !self.contests(&offer.terms) {
             return;
@@ -195,17 +157,11 @@ impl Lease {
         if is_written_later {
             (self.written_at, self.text_source) = (written_at, TextSource::Peer);
         }
-        let (own, offered) = (&self.terms.text, &offer.terms.text);
-        let (winner, loser) = if is_later { (offered, own) } else { (own, offered) };
-        let rival = offer.rival_text.as_ref().unwrap_or(loser);
-        // A provider repeats its text, so nobody needs to ask it.
-        if rival != winner && !self.is_copy() && self.terms.has_health() {
-            self.dispute = Some(Box::new(Dispute { rival: Some(Arc::clone(rival)), asked: 0 }));
-        }
         if !is_later {
             return has_resumed && !self.is_copy();
         }
         let has_changed = self.terms != offer.terms || has_resumed;
+        self.heartbeats.on_offered(&self.terms, &offer);
         // The holder of a published lease is the caller whose grant the registration has.
         if has_changed || self.is_copy() {
             self.holder = offer.holder;

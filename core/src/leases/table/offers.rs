@@ -96,8 +96,8 @@ impl LeaseTable {
             let sender = placement.partner.filter(|partner| partner.node == call.from.node);
             let is_unproven = is_home && lease.on_offer_to_home(now);
             // A request that the sender had forwarded in vain may have arrived after a later one.
-            if is_home && !self.homes.is_stopping(call.from.node) {
-                lease.doubt();
+            if is_home {
+                lease.heartbeats.doubt();
             }
             let has_new_proof = offer.stamp > lease.stamp && lease.adopt_proof(&offer.holder);
             lease.order_by_age(now, &mut offer);
@@ -118,7 +118,7 @@ impl LeaseTable {
         }
     }
 
-    /// Notes that the partner keeps another text of a provider. If the text here is the later one, it is offered again.
+    /// Notes that the partner keeps another text. If the text here is the later one, it is offered again.
     pub(in crate::leases) fn on_contested(
         &mut self,
         now: Instant,

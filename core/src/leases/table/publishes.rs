@@ -57,7 +57,7 @@ impl LeaseTable {
                 key: Arc::clone(&pending.key),
                 holder: lease.holder.clone(),
                 text: lease.visible_text(),
-                lifetime: lease.terms.lifetime(),
+                lifetime: lease.lifetime(),
                 cause: if lease.is_overdue() { Cause::HeartbeatTimeout } else { pending.cause },
             }
         }));

@@ -1,4 +1,4 @@
-//! Carries out the registrations, heartbeats and deregistrations of clients.
+//! Carries out the registrations and deregistrations of clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,38 @@ use super::{Effects, LeaseTable};
 use crate::leases::calls::too_many_requests;
 use crate::leases::event::LeaseEffect;
 use crate::leases::key::LeaseKey;
-use crate::leases::lease::{Freshness, Lease, TextSource};
+use crate::leases::lease::{Freshness, Heartbeats, Lease, TextSource};
 use crate::leases::message::{CallId, LeaseContent, LeaseWrite};
 use crate::leases::request::{LeaseAction, LeaseReply, LeaseTerms};
 use crate::limits;
+
+/// The terms that a lease is about to get, and what orders them against those on other nodes.
+#[derive(Clone, Copy)]
+pub(super) struct NewText<'a> {
+    pub(super) terms: &'a LeaseTerms,
+    pub(super) written_at: Instant,
+    pub(super) source: TextSource,
+    /// Set if the client has not sent exactly these terms.
+    pub(super) heartbeats: Option<Heartbeats>,
+}
+
+impl<'a> NewText<'a> {
+    /// A request that this node has received may have waited for its home or for this core.
+    pub(super) fn of_request(
+        now: Instant,
+        wall_ms: u64,
+        write: &LeaseWrite,
+        terms: &'a LeaseTerms,
+        is_local: bool,
+    ) -> Self {
+        let (written_at, source) = if is_local {
+            (now - Duration::from_millis(wall_ms.saturating_sub(write.stamp)), TextSource::Client)
+        } else {
+            (now, TextSource::Peer)
+        };
+        Self { terms, written_at, source, heartbeats: None }
+    }
+}
 
 impl LeaseTable {
     /// Carries out a request, and responds at once or when its registration is confirmed.
@@ -34,30 +62,25 @@ impl LeaseTable {
                 let reason = "the node is stopping, or was cut off".to_owned();
                 Some(Err(Refusal::new(RefusalKind::Unavailable, reason)))
             }
-            LeaseAction::Put(terms) => self.put(now, wall_ms, call, &write, terms, out),
-            LeaseAction::Renew { in_any_cluster, or_put } => {
-                match (self.renew(now, &write, *in_any_cluster, or_put.as_ref(), out), or_put) {
-                    (LeaseReply::Unknown, Some(terms)) => {
-                        self.put(now, wall_ms, call, &write, terms, out)
-                    }
-                    (reply, _) => Some(Ok(reply)),
-                }
+            LeaseAction::Put(terms) => {
+                let text = NewText::of_request(now, wall_ms, &write, terms, !is_remote);
+                self.put(now, call, &write, text, out)
             }
+            LeaseAction::Renew { .. } => return self.on_heartbeat(now, wall_ms, call, write, out),
         };
         out.extend(result.map(|result| self.respond(call, result)));
     }
 
     /// Returns `None` if the response waits for the session, or is not for the client.
-    fn put(
+    pub(super) fn put(
         &mut self,
         now: Instant,
-        wall_ms: u64,
         call: CallId,
         write: &LeaseWrite,
-        terms: &LeaseTerms,
+        text: NewText<'_>,
         out: &mut Effects,
     ) -> Option<Result<LeaseReply, Refusal>> {
-        let key = LeaseKey::new(&write.request, write.caller.owner_tag());
+        let (key, terms) = (LeaseKey::new(&write.request, write.caller.owner_tag()), text.terms);
         let existing = self.store.get(&key);
         let is_renewal = existing.is_some_and(|lease| lease.is_renewed_by(terms, &write.caller));
         let is_change = existing.is_some() && !is_renewal;
@@ -90,7 +113,6 @@ impl LeaseTable {
             Lease::new(write.caller.clone(), terms.clone(), placement, later.unwrap_or(0))
         });
         let is_cut_off = self.timers.is_cut_off;
-        let written = time_of_write(now, wall_ms, write, call.from.node == me);
         self.store.update(&key, |lease| {
             if is_change {
                 lease.save_state();
@@ -101,7 +123,8 @@ impl LeaseTable {
             lease.freshness =
                 Freshness::after_registration(!is_cut_off || is_change && !is_sent_on);
             lease.register(now, write.caller.clone(), terms.clone(), stamp);
-            (lease.written_at, lease.text_source) = written;
+            (lease.written_at, lease.text_source) = (text.written_at, text.source);
+            lease.heartbeats = text.heartbeats.unwrap_or(lease.heartbeats);
             lease.traffic = lease.traffic + write.request.traffic(terms);
         });
         let interval_ms = terms.interval_ms;
@@ -111,6 +134,8 @@ impl LeaseTable {
         }
         let reply = if is_sent_on {
             LeaseReply::Renewed { interval_ms }
+        } else if text.heartbeats.is_some() {
+            LeaseReply::FullHeartbeatDue { interval_ms }
         } else {
             LeaseReply::Registered { interval_ms }
         };
@@ -134,55 +159,6 @@ impl LeaseTable {
             return find(self.store.former_owner(&LeaseKey::new(&write.request, owner)));
         }
         own
-    }
-
-    fn renew(
-        &mut self,
-        now: Instant,
-        write: &LeaseWrite,
-        in_any_cluster: bool,
-        described: Option<&LeaseTerms>,
-        out: &mut Effects,
-    ) -> LeaseReply {
-        // A client that registers here now would not be listed on the other nodes.
-        let is_in_touch = !self.timers.is_cut_off && !self.is_moving(now);
-        let (mut shortest_ms, mut is_disputed) = (u32::MAX, false);
-        let mut changed = Vec::new();
-        let mut renew = |key: &Arc<LeaseKey>, lease: &mut Lease| {
-            let has_new_login = lease.adopt_login(&write.caller);
-            let cause = if lease.terms.mark_healthy() || lease.is_overdue() {
-                Some(Cause::HeartbeatResumed)
-            } else if lease.is_copy() || has_new_login {
-                Some(Cause::Registered)
-            } else {
-                None
-            };
-            lease.renew(now, write.stamp);
-            lease.traffic = lease.traffic + write.request.traffic(&lease.terms);
-            is_disputed |= is_in_touch && lease.needs_registration(described);
-            is_disputed |= lease.awaits_repeat() && described.is_some();
-            shortest_ms = shortest_ms.min(lease.terms.interval_ms);
-            match cause {
-                Some(cause) => changed.push((Arc::clone(key), cause)),
-                None => out.extend(check_if_due(key, lease)),
-            }
-        };
-        // The same leases as in `resolve`.
-        let key_of = |owner| LeaseKey::new(&write.request, owner);
-        let owner = write.caller.owner_tag();
-        let mut is_known = self.store.update_matching(key_of(owner), in_any_cluster, &mut renew);
-        if !is_known && owner.is_some() {
-            let former = key_of(self.store.former_owner(&key_of(owner)));
-            is_known = self.store.update_matching(former, in_any_cluster, &mut renew);
-        }
-        for (key, cause) in changed {
-            self.publish(&key, cause, out);
-        }
-        // This makes the client register again.
-        if !is_known || is_disputed {
-            return LeaseReply::Unknown;
-        }
-        LeaseReply::Renewed { interval_ms: shortest_ms }
     }
 
     /// The node to which a deregistered lease is offered, and the lease's stamp, if an offer can outrank the deregistration there.
@@ -219,26 +195,12 @@ impl LeaseTable {
     }
 }
 
-/// When the client has sent a request. One that this node has received may have waited for its home or for this core.
-fn time_of_write(
-    now: Instant,
-    wall_ms: u64,
-    write: &LeaseWrite,
-    is_local: bool,
-) -> (Instant, TextSource) {
-    if is_local {
-        (now - Duration::from_millis(wall_ms.saturating_sub(write.stamp)), TextSource::Client)
-    } else {
-        (now, TextSource::Peer)
-    }
-}
-
 /// Counts a renewal that publishes nothing, and returns the check that it makes due.
-fn check_if_due(key: &Arc<LeaseKey>, lease: &mut Lease) -> Option<LeaseEffect> {
+pub(super) fn check_if_due(key: &Arc<LeaseKey>, lease: &mut Lease) -> Option<LeaseEffect> {
     lease.count_unchecked_renewal().then(|| LeaseEffect::Check {
         key: Arc::clone(key),
         holder: lease.holder.clone(),
         text: lease.visible_text(),
-        lifetime: lease.terms.lifetime(),
+        lifetime: lease.lifetime(),
     })
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use rollcall_cluster::history::Cause;
 use rollcall_cluster::link::ProtocolRange;
 use rollcall_meta_core::auth::AccessKeys;
+use rollcall_protocol::model::lifetime::Lifetime;
 use rollcall_protocol::model::names::{CoreId, Incarnation, NodeCore};
 
 use super::*;
@@ -20,6 +21,10 @@ pub(super) struct TestCluster {
     pub(super) machines: BTreeMap<NodeCore, Leases>,
     /// The registrations, with the node that has each.
     pub(super) published: BTreeMap<(Arc<LeaseKey>, NodeId), Arc<str>>,
+    /// What the lists answer about the leases that a node does not know.
+    pub(super) listings: BTreeMap<LeaseKey, Listing>,
+    /// That of the latest publish.
+    pub(super) lifetime: Lifetime,
     /// For each removed registration, whether the client asked for that.
     pub(super) removals: Vec<Cause>,
     pub(super) connections: BTreeSet<(NodeCore, LeaseClient)>,
@@ -51,6 +56,8 @@ impl TestCluster {
             members: Vec::new(),
             machines: BTreeMap::new(),
             published: BTreeMap::new(),
+            listings: BTreeMap::new(),
+            lifetime: Lifetime::Default,
             removals: Vec::new(),
             connections: BTreeSet::new(),
             publishes: 0,
@@ -156,7 +163,12 @@ impl TestCluster {
                             .expect("it decodes");
                     self.handle(NodeCore { node, ..at }, LeaseEvent::Message(Box::new(message)));
                 }
-                LeaseEffect::Publish { number, key, text, .. } => {
+                LeaseEffect::FindListed { number, key, .. } => {
+                    let listing = self.listings.get(&*key).cloned().unwrap_or(Listing::Absent);
+                    self.handle(at, LeaseEvent::Listed(number, listing));
+                }
+                LeaseEffect::Publish { number, key, text, lifetime, .. } => {
+                    self.lifetime = lifetime;
                     self.publishes += 1;
                     self.connections.insert((at, key.client.clone()));
                     let is_refused =

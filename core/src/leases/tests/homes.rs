@@ -22,7 +22,7 @@ fn with_provider() -> (TestCluster, NodeId) {
     (cluster, home)
 }
 
-fn other_than(node: NodeId) -> u64 {
+pub(super) fn other_than(node: NodeId) -> u64 {
     node.0 % 3 + 1
 }
 
@@ -181,7 +181,7 @@ fn a_lease_is_handed_over_only_after_its_home_has_confirmed_it() {
 
     assert_ne!(cluster.holder(), stopping);
     assert_eq!(cluster.removals, [Cause::Moved]);
-    assert_eq!(cluster.send(stopping.0, beat(ADDRESS, LIGHT)), RENEWED);
+    assert_eq!(cluster.send(stopping.0, beat(ADDRESS, LIGHT)), FULL_DUE);
 }
 
 #[test]
@@ -400,29 +400,8 @@ fn an_unlisted_lease_is_back_within_two_renewals() {
 }
 
 #[test]
-fn a_home_that_has_rejoined_asks_for_an_instance_again_unless_that_would_change_it() {
-    let (disabled, weighted) =
-        (format!("{ADDRESS}?nacos.enabled=false"), format!("{ADDRESS}?weight=2"));
-    for (text, is_full, reply) in [
-        (&weighted, LIGHT, LeaseReply::Unknown),
-        (&weighted, FULL, RENEWED),
-        (&disabled, LIGHT, RENEWED),
-    ] {
-        let mut cluster = TestCluster::new(3);
-        cluster.send(1, register(text));
-        cluster.members.iter_mut().for_each(|it| it.incarnation.0 += 100);
-        cluster.announce_members();
-
-        assert_eq!(cluster.send(1, beat(ADDRESS, is_full)), reply, "{text}");
-        assert_eq!(cluster.texts(), [text]);
-        cluster.send(1, register(text));
-        assert_eq!(cluster.send(1, beat(ADDRESS, is_full)), RENEWED);
-    }
-}
-
-#[test]
-fn a_home_asks_for_an_instance_again_when_a_node_is_lost_and_when_it_returns() {
-    for (is_stopping, reply) in [(false, LeaseReply::Unknown), (true, RENEWED)] {
+fn a_home_asks_for_a_full_heartbeat_when_a_node_is_lost_and_when_it_returns() {
+    for (is_stopping, reply) in [(false, FULL_DUE), (true, RENEWED)] {
         let mut cluster = TestCluster::new(3);
         cluster.send(1, register(ADDRESS));
         let home = cluster.holder();
@@ -750,6 +729,7 @@ fn empty_home_and_offer(request: LeaseRequest) -> (TestCluster, NodeCore, LeaseO
         is_deadline_final: false,
         is_outdated: false,
         rival_text: None,
+        described: None,
         text_age: Duration::ZERO,
     };
     (cluster, home, offer)
@@ -760,23 +740,6 @@ fn deliver(cluster: &mut TestCluster, to: NodeCore, offer: LeaseOffer) {
     let call = CallId { from: NodeCore { node: NodeId(3 - to.node.0), ..to }, number: 0 };
     let message = LeaseMessage { call, content: LeaseContent::Offer(offer) };
     cluster.handle(to, LeaseEvent::Message(Box::new(message)));
-}
-
-#[test]
-fn a_rival_text_is_never_published_and_makes_its_client_register_again() {
-    const RIVAL: &str = "10.0.0.7:80?weight=3";
-    let (mut cluster, home, offer) = empty_home_and_offer(register(ADDRESS));
-    let offer = LeaseOffer { rival_text: Some(RIVAL.into()), ..offer };
-
-    for _ in 0..2 {
-        deliver(&mut cluster, home, offer.clone());
-        cluster.wait(100);
-        assert_eq!(cluster.texts(), [ADDRESS]);
-    }
-
-    assert_eq!(cluster.send(1, beat(ADDRESS, FULL)), RENEWED);
-    assert_eq!(cluster.send(1, beat(RIVAL, FULL)), REGISTERED);
-    assert_eq!(cluster.texts(), [RIVAL]);
 }
 
 #[test]

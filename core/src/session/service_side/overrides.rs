@@ -28,6 +28,8 @@ pub(super) struct HomeOverrides {
     changed: BTreeMap<DataInfoId, usize>,
     /// The access keys, unless they have changed since the last review.
     guard: Option<Guard>,
+    /// How many deregistrations of the shard were compared with the overrides.
+    compared: usize,
     next_review: Instant,
     due_at: Option<Instant>,
 }
@@ -93,6 +95,9 @@ impl HomeOverrides {
         shard: Option<&Data>,
         out: &mut Vec<Effect>,
     ) {
+        if let Some(shard) = shard {
+            self.end_deregistered(shard);
+        }
         if self.due_at.is_none_or(|at| at > now) {
             return;
         }
@@ -108,6 +113,21 @@ impl HomeOverrides {
         let endings = self.ends.take_due(now).into_iter();
         out.extend(endings.map(|ending| Effect::EndOverride(Box::new(ending))));
         self.due_at = (!self.services.is_empty()).then_some(self.next_review);
+    }
+
+    /// Ends the overrides that the node of a deregistration may not have had yet.
+    fn end_deregistered(&mut self, shard: &Data) {
+        let recent = shard.deregistered();
+        let compared = std::mem::replace(&mut self.compared, recent.count());
+        let earlier = recent.after(if self.changed.is_empty() { recent.count() } else { 0 });
+        let earlier = earlier.filter(|(service, _)| self.changed.contains_key(service));
+        for (service, publisher) in recent.after(compared).chain(earlier) {
+            if let Some(overrides) = self.services.get(service) {
+                let successor = shard.datum(service).and_then(|it| it.find(&publisher.register_id));
+                self.ends.on_removed_at_owner(overrides, publisher, successor);
+                self.due_at = Some(Instant::default());
+            }
+        }
     }
 
     /// Finds the overrides that must end, among those of the services that this core owns.

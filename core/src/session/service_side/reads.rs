@@ -132,6 +132,9 @@ impl ServiceHandler<'_> {
             BarrierKind::Lookup(list) => {
                 return self.on_lookup(Lookup { core, number, service, list });
             }
+            BarrierKind::Listing(id) => {
+                return self.side.listings.push(now, (core, number), service, *id);
+            }
             _ if !self.side.interests.is_watched(&service) => Some(DatumVersion::UNKNOWN),
             // A degraded list shows a change before its client is answered.
             _ if self.side.degraded.slots.contains(&service) => Some(DatumVersion::UNKNOWN),

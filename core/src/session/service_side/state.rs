@@ -23,6 +23,7 @@ use super::cluster::SessionCluster;
 use super::copy_reads::CopyReads;
 use super::degraded::DegradedMode;
 use super::interests::{InterestAction, Interests};
+use super::listings::Listings;
 use super::overrides::HomeOverrides;
 use super::pinned::PinnedLists;
 use super::queries::ServiceQueries;
@@ -55,6 +56,7 @@ pub(in crate::session) struct ServiceSide {
     pub(super) refreshes: Refreshes,
     pub(super) reads: Reads,
     pub(super) copy_reads: CopyReads,
+    pub(super) listings: Listings,
     pub(super) pinned: PinnedLists,
     /// The credit of the watch requests handled and the responses delayed in this turn, by sending
     /// core.
@@ -84,6 +86,7 @@ impl ServiceSide {
             refreshes: Refreshes::default(),
             reads: Reads::default(),
             copy_reads: CopyReads::default(),
+            listings: Listings::default(),
             pinned: PinnedLists::default(),
             credit_owed: vec![0; usize::from(cores)],
             owes_credit: false,
@@ -196,6 +199,7 @@ impl ServiceSide {
             self.arrivals.next_timeout(),
             self.pinned.next_timeout(),
             self.copy_reads.next_timeout(),
+            self.listings.next_timeout(),
             self.owes_credit.then(Instant::default),
         ];
         let next = earliest(parts);
@@ -236,6 +240,11 @@ impl ServiceSide {
     #[inline]
     pub(in crate::session) fn has_copy_reads(&self) -> bool {
         self.copy_reads.next_timeout().is_some()
+    }
+
+    #[inline]
+    pub(in crate::session) fn has_listings(&self) -> bool {
+        self.listings.next_timeout().is_some()
     }
 
     pub(in crate::session) fn is_degraded(&self, service: &DataInfoId) -> bool {

@@ -3,6 +3,8 @@
 use maud::{Markup, html};
 use rollcall_admin::queries::failovers;
 use rollcall_base::http::reply::ApiError;
+use rollcall_meta_core::overrides::EffectiveInstance;
+use rollcall_protocol::instance_text::InstanceAddress;
 use rollcall_protocol::model::names::DataInfoId;
 
 use super::table::cells;
@@ -49,6 +51,16 @@ pub(crate) async fn section(
         } }
         (links)
     } })
+}
+
+/// The remote instances at an address, if the service has failed over.
+pub(super) async fn instances_at(
+    context: &PageContext<'_>,
+    service: &DataInfoId,
+    address: &InstanceAddress,
+) -> Vec<EffectiveInstance> {
+    let remote = failovers::of_service(context.node, service).await.into_iter();
+    remote.flat_map(|it| it.instances).filter(|it| it.address == *address).collect()
 }
 
 /// Asks for a remote instance to edit. They are listed only during a failover.

@@ -42,8 +42,6 @@ pub(crate) enum Exemption {
     DegradedVersionOrphaned,
     /// Only an isolated node, or a cluster that has been replaced, has got a lease request.
     LeaseAtIsolatedNode,
-    /// A new home asks a Nacos 1.x client to register again.
-    HomeLacksInstance,
     /// An HTTP client has waited too long for silent hosts.
     HttpClientBlocked,
     /// Only clocks order a deregistration and a registration.

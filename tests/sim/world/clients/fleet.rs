@@ -12,7 +12,9 @@ mod go;
 mod grpc;
 mod guests;
 mod http;
+mod last_node;
 mod lists;
+mod overrides;
 mod persistent;
 mod provider;
 mod python;
@@ -50,6 +52,8 @@ use settings::SettingsWriter;
 pub(crate) use drills::run_drills;
 pub(in crate::world) use frontend::{FrontendInput, SimFrontend, VirtualSockets};
 pub(crate) use full_budget::run_full_budget;
+pub(crate) use last_node::run_last_node;
+pub(crate) use overrides::run_override_ends;
 pub(crate) use refusals::{run_batch_faults, run_partial_refusals, run_refusals};
 pub(in crate::world) use releases::config_key;
 pub(crate) use skewed_move::run_skewed_move;
@@ -59,6 +63,8 @@ const SERVICES: usize = 3;
 const OVERRIDDEN: usize = 0;
 /// This one and the later ones never stop, so that every fault meets instances that must stay.
 const FIRST_STEADY: usize = 6;
+/// In a drill, a script changes the instance of this Nacos 1.x application, so its heartbeats have an earlier weight.
+const SCRIPTED: usize = 8;
 const SDKS: [Sdk; 14] = [
     Sdk::Java2,
     Sdk::Java2,
@@ -278,12 +284,17 @@ impl SimWorld {
         }
         let (now, app) = (self.now.monotonic, self.fleet.random.index(SDKS.len()));
         let may_stop = (OVERRIDDEN + 1..FIRST_STEADY).contains(&app);
+        let is_script_waiting = self.scenario.is_drill
+            && app == SCRIPTED
+            && now.since(self.fleet.checks.disturbed_at) < checks::RECOVERY_TIME;
         let provider = &mut self.fleet.apps[app].provider;
         let intent = match self.fleet.random.below(10) {
             0..3 => return self.look_up(app),
             3 => return self.fleet.settings.change_config(now),
             4..7 if app == OVERRIDDEN => return provider.toggle_override(now),
             _ if !provider.is_written => return,
+            // A home that gets the script's request before any heartbeat cannot tell it from the SDK's.
+            _ if is_script_waiting => return,
             4..7 if may_stop => Intent::Deregistered,
             7 if may_stop && matches!(SDKS[app], Sdk::Java1 | Sdk::V1(_)) => Intent::Silent,
             _ => Intent::Registered,

@@ -11,7 +11,7 @@ use rollcall_protocol::model::names::DataInfoId;
 use crate::node::AdminNode;
 use crate::queries::failovers;
 
-/// The change for an address without a local instance, or `None` if the usual rules apply.
+/// The change for an address that the service takes from another data center now, or `None` if the usual rules apply.
 pub(super) async fn adapt(
     node: &dyn AdminNode,
     caller: &Caller,
@@ -25,14 +25,11 @@ pub(super) async fn adapt(
         return Ok(None);
     }
     let remote = failovers::of_service(node, service).await;
-    let is_served = remote.iter().flat_map(|it| &it.instances).any(|it| it.address == *address);
-    if !caller.is_operator {
-        return if is_served { Err(OverrideRefusal::OtherOwner) } else { Ok(None) };
-    }
-    // Before a failover the remote addresses are unknown. This one may also belong to a local
-    // instance that is restarting, or whose update has preceded it.
-    if !is_served && (change.may_precede || !stored.is_empty()) {
+    if !remote.iter().flat_map(|it| &it.instances).any(|it| it.address == *address) {
         return Ok(None);
+    }
+    if !caller.is_operator {
+        return Err(OverrideRefusal::OtherOwner);
     }
     let has_edits =
         change.enabled == Some(false) || change.weight.is_some() || !change.metadata.is_empty();

@@ -107,8 +107,13 @@ impl NamingHandler {
         // What may not be registered may still exist.
         let registers = matches!(checked, Some(Ok(())));
         let renewal = LeaseRequest::renew_instance(self.id_of(&service), &instance, registers);
-        let (code, interval_ms) = match self.gateway.lease(request.caller, renewal).await? {
-            LeaseReply::Registered { interval_ms } | LeaseReply::Renewed { interval_ms } => {
+        let reply = self.gateway.lease(request.caller, renewal).await?;
+        let is_next_light = self.is_light_beat_enabled.get()
+            && !matches!(reply, LeaseReply::FullHeartbeatDue { .. });
+        let (code, interval_ms) = match reply {
+            LeaseReply::Registered { interval_ms }
+            | LeaseReply::Renewed { interval_ms }
+            | LeaseReply::FullHeartbeatDue { interval_ms } => {
                 self.gateway.table().refuse_if_cut_off()?;
                 (HEARTBEAT_ACCEPTED, interval_ms)
             }
@@ -125,7 +130,7 @@ impl NamingHandler {
             r#","code":"#,
             &code.to_string(),
             r#","lightBeatEnabled":"#,
-            if self.is_light_beat_enabled.get() { "true" } else { "false" },
+            if is_next_light { "true" } else { "false" },
             "}",
         ];
         Ok(NacosHttpResult::json(parts.concat()))

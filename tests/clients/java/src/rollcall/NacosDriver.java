@@ -167,6 +167,7 @@ public class NacosDriver extends Commanded {
         }
         // One with this among its metadata outlives its client.
         instance.setEphemeral(!instance.getMetadata().containsKey("persistent"));
+        instance.setEnabled(!instance.getMetadata().containsKey("disabled"));
         return instance;
     }
 

@@ -13,7 +13,6 @@ use rollcall_cluster::history::{Cause, Change, entries_in};
 use rollcall_core::leases::LeaseReply;
 use rollcall_core::limits;
 use rollcall_core::virtual_connections::{CallResult, Reply};
-use rollcall_meta_core::overrides::Ending;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::CoreId;
 use rollcall_protocol::model::version::DatumVersion;
@@ -31,7 +30,7 @@ use crate::world::processes::SimProcess;
 /// The time within which a change reaches every cache. It covers one repeated call.
 pub(super) const SETTLE_TIME: Duration = Duration::from_secs(4);
 /// How long after a fault an SDK may take to register and subscribe again.
-const RECOVERY_TIME: Duration = Duration::from_secs(17);
+pub(super) const RECOVERY_TIME: Duration = Duration::from_secs(17);
 /// How long after a fault the registrations of lost connections may stay.
 pub(super) const GRACE_TIME: Duration = limits::RESTART_GRACE.saturating_add(SETTLE_TIME);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -121,28 +120,17 @@ impl SimWorld {
         }
     }
 
-    /// Load must not make a client register again, because that is more load.
+    /// A client that registers again loses what its heartbeats lack. Under load, it also adds more.
     pub(super) fn check_lease_is_known(&mut self, call: OpenCall, result: &CallResult) {
         let provider = &self.fleet.apps[call.app].provider;
-        if self.load.has_clients()
+        if (self.load.has_clients() || self.scenario.is_drill)
             && call.kind == CallKind::Heartbeat
             && provider.is_wanted()
             && matches!(result, Ok(Reply::Lease(LeaseReply::Unknown)))
-            && !self.exempts(Exemption::HomeLacksInstance, self.may_home_lack_instance(call.app))
+            && !self.is_excused(call.app, Duration::ZERO)
         {
             self.report(format!("a living lease is called unknown: {provider:?} in {call:?}"));
         }
-    }
-
-    /// Whether a node hangs, or was lost or has returned since a Nacos 1.x client last registered. Its heartbeats do not
-    /// repeat the instance, so a home that is new or may have missed a change can only ask for it.
-    fn may_home_lack_instance(&self, app: usize) -> bool {
-        let changed_at = self.exited_at.max(self.sessions_changed_at);
-        let is_one_frozen =
-            self.processes.iter().flatten().any(|it| it.frozen.contains(&self.now.monotonic));
-        let is_outdated =
-            self.crashes > 0 && self.fleet.apps[app].http.written_at < changed_at + SETTLE_TIME;
-        SDKS[app] == Sdk::Java1 && (is_outdated || is_one_frozen)
     }
 
     fn is_spared_by_drill(&self, node: usize) -> bool {
@@ -272,11 +260,6 @@ impl SimWorld {
                 "a config listener gets the gray version of others: a{app} has {content}"
             ));
         }
-    }
-
-    /// The overridden instance never stops.
-    pub(in crate::world) fn check_ending(&mut self, ending: &Ending) {
-        self.report(format!("the override of a living instance ends: {ending:?}"));
     }
 
     /// Checks that each removal in a core's history has a possible cause.

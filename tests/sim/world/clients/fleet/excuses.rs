@@ -145,7 +145,11 @@ impl SimWorld {
         let provider = &mut self.fleet.apps[call.app].provider;
         let confirms = matches!(
             result,
-            Ok(Reply::Lease(LeaseReply::Registered { .. } | LeaseReply::Renewed { .. }))
+            Ok(Reply::Lease(
+                LeaseReply::Registered { .. }
+                    | LeaseReply::Renewed { .. }
+                    | LeaseReply::FullHeartbeatDue { .. }
+            ))
         );
         if !confirms {
             return;

@@ -348,7 +348,12 @@ impl SimWorld {
                     let call = self.fleet.calls.get(&ticket);
                     let is_nacos = call.is_some_and(|it| SDKS[it.app] == Sdk::Java1);
                     let is_heartbeat = call.is_some_and(|it| it.kind == CallKind::Heartbeat);
-                    let is_renewal = matches!(result, Ok(Reply::Lease(LeaseReply::Renewed { .. })));
+                    let is_renewal = matches!(
+                        result,
+                        Ok(Reply::Lease(
+                            LeaseReply::Renewed { .. } | LeaseReply::FullHeartbeatDue { .. }
+                        ))
+                    );
                     // As the HTTP handlers do.
                     let is_repeated = if is_nacos { is_heartbeat } else { is_renewal };
                     let result = if is_repeated { moving.and(result) } else { result };

@@ -9,12 +9,13 @@ use rollcall_core::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::virtual_connections::{CallResult, ClientKind, Reply};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::nacos::Instance;
 
 use super::excuses::LeaseDates;
 use super::frontend::{FrontendInput, Request};
 use super::lists::InstanceList;
 use super::provider::Intent;
-use super::{CallKind, OpenCall, Reach, SDKS, SERVICES, Sdk, Target};
+use super::{CallKind, OpenCall, Reach, SCRIPTED, SDKS, SERVICES, Sdk, Target};
 use crate::world::checks::exemption_tally::Exemption;
 use crate::world::nodes::SimWorld;
 
@@ -35,8 +36,10 @@ pub(super) struct HttpState {
     attempted: u32,
     /// The next request is no heartbeat.
     must_write: bool,
-    /// When the last successful registration or deregistration was sent.
-    pub(super) written_at: Instant,
+    /// The next heartbeat omits the instance.
+    is_light: bool,
+    /// The revision that the SDK has last registered itself.
+    described: Option<u32>,
     pub(super) watch: Option<(Target, ConnectId)>,
     pub(super) dates: LeaseDates,
 }
@@ -177,16 +180,25 @@ impl SimWorld {
             ),
             (Sdk::V1(_), false) => LeaseRequest::end_provider(service, &provider.address()),
             (_, true) if writes => LeaseRequest::put_instance(service, &instance),
-            (_, true) => LeaseRequest::renew_instance(service, &instance, false),
+            (_, true) => {
+                let weight = one.http.described.unwrap_or(provider.revision).into();
+                let described = Instance { weight, ..instance };
+                LeaseRequest::renew_instance(service, &described, !one.http.is_light)
+            }
             (_, false) => LeaseRequest::end_instance(service, &instance),
         };
         let kind = if writes { CallKind::Write(provider.revision) } else { CallKind::Heartbeat };
         let (wall_ms, is_end) = (self.now_at(target.node).wall_ms, !provider.is_wanted());
+        let (revision, is_scripted) =
+            (provider.revision, self.scenario.is_drill && app == SCRIPTED);
         let ticket =
             self.call(app, kind, provider.service, (target, None), Request::Lease(request));
         let state = &mut self.fleet.apps[app].http;
         state.threads[WRITER].awaited = Some((ticket, target));
         state.dates.on_request(wall_ms, is_end);
+        if writes && (!is_scripted || state.described.is_none()) {
+            state.described = Some(revision);
+        }
     }
 
     fn send_list_request(&mut self, app: usize, target: Target) {
@@ -222,8 +234,13 @@ impl SimWorld {
                 return self.try_next_server(app, index, Duration::ZERO);
             }
             (Ok(Reply::Lease(LeaseReply::Unknown)), CallKind::Heartbeat, _) => {
-                one.http.must_write = true;
+                (one.http.must_write, one.http.described) = (true, None);
                 Duration::ZERO
+            }
+            (Ok(reply), CallKind::Heartbeat, Sdk::Java1) => {
+                one.http.is_light =
+                    !matches!(reply, Reply::Lease(LeaseReply::FullHeartbeatDue { .. }));
+                HEARTBEAT_INTERVAL
             }
             (_, CallKind::Poll, _) => POLL_INTERVAL,
             (_, CallKind::Watch, _) => RETRY_PAUSE,
@@ -242,7 +259,6 @@ impl SimWorld {
         one.http.threads[index] = Thread { due_at: now + pause, blocked_for, ..Thread::default() };
         if call.kind == CallKind::Write(one.provider.revision) {
             (one.http.must_write, one.provider.is_written) = (false, true);
-            one.http.written_at = call.sent_at;
             let kind = CallKind::Verify(one.provider.revision);
             if let Ok(target) = self.dial_node(call.target.node) {
                 self.call(app, kind, call.service, (target, None), Request::Poll(0));
