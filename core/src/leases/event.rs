@@ -66,6 +66,8 @@ pub enum LeaseEvent {
 pub enum Listing {
     Found(Arc<Publisher>),
     Absent,
+    /// This node is isolated, and its last known list lacks it.
+    AbsentFromLastKnown,
     /// The list has not arrived in time.
     Unknown,
 }

@@ -70,7 +70,10 @@ impl LeaseTerms {
     /// These terms with the weight and the metadata of a full heartbeat. It has no other state, such as `enabled`.
     pub(super) fn updated_by(&self, heartbeat: &Self) -> Option<Self> {
         let Instance { weight, metadata, .. } = Instance::parse(&heartbeat.text)?;
-        Some(Self::of_instance(&Instance { weight, metadata, ..Instance::parse(&self.text)? }))
+        let own = Instance::parse(&self.text)?;
+        // The heartbeats of a script often omit the metadata.
+        let metadata = if metadata.is_empty() { own.metadata } else { metadata };
+        Some(Self::of_instance(&Instance { weight, metadata, ..own }))
     }
 
     /// The text to publish while the renewal is overdue.

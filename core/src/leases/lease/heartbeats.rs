@@ -25,10 +25,17 @@ pub(in crate::leases) struct Heartbeats {
 enum NextFull {
     #[default]
     Ignored,
-    /// It is the first since a registration.
+    /// Nothing is known to compare it with.
     Recorded,
     /// A registration may have been missed.
     Compared,
+}
+
+/// How an offer compares with the lease.
+#[derive(Clone, Copy)]
+pub(super) struct Standing {
+    pub(super) wins: bool,
+    pub(super) is_written_later: bool,
 }
 
 /// What a full heartbeat shows.
@@ -65,7 +72,10 @@ impl Heartbeats {
         if !after.has_health() {
             return;
         }
-        (self.next, self.requests_left) = (NextFull::Recorded, 0);
+        // After one change, a heartbeat that is neither the earlier one nor the instance still shows a missed registration.
+        let is_first_change = self.next == NextFull::Ignored && before.text != after.text;
+        self.next = if is_first_change { NextFull::Compared } else { NextFull::Recorded };
+        self.requests_left = 0;
         if before.text != after.text {
             self.on_text_changed(before, after);
             self.requests_left =
@@ -73,12 +83,21 @@ impl Heartbeats {
         }
     }
 
-    /// Takes what the sender of a later state knows. One that has had only the latest registration knows nothing.
-    pub(super) fn on_offered(&mut self, before: &LeaseTerms, offer: &LeaseOffer) {
-        if offer.described.is_none() && before.has_health() && before.text != offer.terms.text {
-            self.on_text_changed(before, &offer.terms);
-        } else {
-            self.differing = offer.described;
+    /// Takes what the sender of an offer knows, if that wins.
+    pub(super) fn on_offer(
+        &mut self,
+        own: &LeaseTerms,
+        offer: &LeaseOffer,
+        Standing { wins, is_written_later }: Standing,
+    ) {
+        let is_change = is_written_later && own.has_health() && own.text != offer.terms.text;
+        match (wins, is_change) {
+            // The sender has had only the latest registration, so it knows no heartbeat.
+            (true, true) if offer.described.is_none() => self.on_text_changed(own, &offer.terms),
+            (true, _) => self.differing = offer.described,
+            // The heartbeats may have described that text.
+            (false, true) => self.differing = None,
+            (false, false) => {}
         }
     }
 
@@ -106,11 +125,13 @@ impl Heartbeats {
         let differing = full.digest().filter(|&it| Some(it) != own.digest());
         if differing == self.differing {
             Finding::Nothing
-        } else if next == NextFull::Compared && differing.is_some() {
+        } else if next == NextFull::Compared
+            && let Some(terms) = own.updated_by(full).filter(|it| it.digest() != own.digest())
+        {
             // A delayed heartbeat looks the same, so the next one is compared too.
             self.differing = None;
             self.doubt();
-            own.updated_by(full).map_or(Finding::Nothing, Finding::Missed)
+            Finding::Missed(terms)
         } else {
             self.differing = differing;
             Finding::OtherLifetime

@@ -13,6 +13,7 @@
 
 use rollcall_protocol::machine::Instant;
 
+use super::heartbeats::Standing;
 use super::{Lease, SharedState};
 use crate::leases::homes::HomeCandidate;
 use crate::leases::message::{LeaseOffer, TextVersion};
@@ -107,8 +108,11 @@ impl Lease {
     /// makes the rival look more recent, so it cannot mislead the node that has received the client's request.
     pub(in crate::leases) fn outrank_if_later(&mut self, now: Instant, rival: TextVersion) {
         let has_lost_by_partition = self.freshness == Freshness::Outdated && !rival.is_outdated;
-        let is_later = self.written_at > now - rival.age
-            && (self.text_source == TextSource::Client || has_lost_by_partition);
+        let lead = self.written_at.since(now - rival.age);
+        // No renewal repeats the text of an instance, so a lead that few delays explain counts too.
+        let is_clear = self.terms.has_health() && lead > 2 * limits::NACOS_FORWARD_TIMEOUT;
+        let is_later = !lead.is_zero()
+            && (self.text_source == TextSource::Client || has_lost_by_partition || is_clear);
         if is_later && self.text_rank() <= TextRank::new(rival.stamp, rival.is_outdated) {
             self.stamp = self.stamp.max(rival.stamp.saturating_add(1));
             if has_lost_by_partition {
@@ -149,6 +153,8 @@ impl Lease {
         if stamp != self.stamp {
             self.registered_stamp = self.registered_stamp.max(stamp);
         }
+        let standing = Standing { wins: is_later, is_written_later: written_at > self.written_at };
+        self.heartbeats.on_offer(&self.terms, &offer, standing);
         let is_written_later = if self.terms == offer.terms {
             stamp != self.stamp && written_at > self.written_at
         } else {
@@ -161,7 +167,6 @@ impl Lease {
             return has_resumed && !self.is_copy();
         }
         let has_changed = self.terms != offer.terms || has_resumed;
-        self.heartbeats.on_offered(&self.terms, &offer);
         // The holder of a published lease is the caller whose grant the registration has.
         if has_changed || self.is_copy() {
             self.holder = offer.holder;

@@ -4,7 +4,6 @@
 //! told to register again does so from the data of its heartbeats. That would enable a disabled instance, and undo a script's change.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use rollcall_cluster::history::Cause;
 use rollcall_protocol::machine::Instant;
@@ -66,11 +65,14 @@ impl LeaseTable {
         if self.try_renew(now, wall_ms, call, &write, out) {
             return;
         }
+        // The client may have registered behind a partition, where it can also renew.
+        let is_sent_on = self.timers.is_cut_off && full_heartbeat(&write).is_none();
         let listed = match listing {
             Listing::Found(listed) => self.listed_terms(&write, listed).zip(Some(listed)),
             Listing::Absent => None,
-            Listing::Unknown => {
-                let reason = "the list of the service is not available yet; retry";
+            Listing::AbsentFromLastKnown if !is_sent_on => None,
+            Listing::AbsentFromLastKnown | Listing::Unknown => {
+                let reason = "the list of the service is not available here; retry";
                 let refusal = Refusal::new(RefusalKind::Unavailable, reason);
                 return out.push(self.respond(call, Err(refusal)));
             }
@@ -78,14 +80,15 @@ impl LeaseTable {
         let result = match (listed, full_heartbeat(&write)) {
             (Some((mut terms, listed)), full) => {
                 let mut heartbeats = Heartbeats::of_listed(listed.registered.lifetime());
-                let mut age_ms = wall_ms.saturating_sub(listed.registered.wall_ms());
+                // Any text that a client has sent to another node is at least as recent.
+                let mut written_at = Instant::default();
                 if let Some(Finding::Missed(later)) = full.map(|it| heartbeats.on_full(&terms, it))
                 {
-                    (terms, age_ms) = (later, 0);
+                    (terms, written_at) = (later, now);
                 }
                 let text = NewText {
                     terms: &terms,
-                    written_at: now - Duration::from_millis(age_ms),
+                    written_at,
                     source: TextSource::Peer,
                     heartbeats: Some(heartbeats),
                 };

@@ -144,6 +144,30 @@ fn a_heartbeat_fails_while_its_list_is_unknown() {
 }
 
 #[test]
+fn a_node_that_is_cut_off_tells_no_client_to_register_again() {
+    let mut node = TestCluster::new(1);
+    node.listings.insert(LeaseKey::new(&register(ADDRESS), None), Listing::AbsentFromLastKnown);
+    assert_eq!(node.send(1, beat(ADDRESS, LIGHT)), LeaseReply::Unknown);
+
+    node.broadcast(|_| LeaseEvent::CutOff(true));
+
+    let reply = node.request(1, &caller(None), beat(ADDRESS, LIGHT)).expect("a reply");
+    assert_eq!(reply.map_err(|it| it.kind), Err(RefusalKind::Unavailable));
+}
+
+#[test]
+fn a_heartbeat_without_metadata_erases_none() {
+    let mut node = TestCluster::new(1);
+    for (text, described) in [("10.0.0.7:80?v=1", ADDRESS), ("10.0.0.7:80?weight=5&v=1", HEAVY)] {
+        node.send(1, register(text));
+
+        node.beat_often(described, true);
+
+        assert_eq!(Vec::from_iter(node.texts().into_iter().map(instance)), [instance(text)]);
+    }
+}
+
+#[test]
 fn a_delayed_list_revives_no_deregistered_instance() {
     let mut node = TestCluster::new(1);
     node.send(1, register(ADDRESS));

@@ -75,16 +75,18 @@ impl ServiceHandler<'_> {
         let copy = shard.datum(service).map(|it| it.publishers());
         let shown = self.side.interests.shown(service).map(|it| &it.publishers);
         // No owner answers an isolated node.
-        let list = if self.side.degraded.slots.contains(service) {
-            shown.or(copy)
+        let (list, otherwise) = if self.side.degraded.slots.contains(service) {
+            let is_known =
+                shard.has_whole_slot(service) || self.side.interests.version(service).is_some();
+            (shown.or(copy), if is_known { Listing::AbsentFromLastKnown } else { Listing::Absent })
         } else if shard.has_whole_slot(service) {
-            copy
+            (copy, Listing::Absent)
         } else if shown.is_some() {
-            shown
+            (shown, Listing::Absent)
         } else {
             return Listing::Unknown;
         };
-        list.and_then(|it| it.find(id)).cloned().map_or(Listing::Absent, Listing::Found)
+        list.and_then(|it| it.find(id)).cloned().map_or(otherwise, Listing::Found)
     }
 
     fn request_list(&mut self, Search { barrier: (core, _), service, since, .. }: &Search) {

@@ -126,6 +126,7 @@ impl SimWorld {
         if (self.load.has_clients() || self.scenario.is_drill)
             && call.kind == CallKind::Heartbeat
             && provider.is_wanted()
+            && (self.load.has_clients() || provider.owner_confirmed >= provider.wanted_from)
             && matches!(result, Ok(Reply::Lease(LeaseReply::Unknown)))
             && !self.is_excused(call.app, Duration::ZERO)
         {
