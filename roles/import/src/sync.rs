@@ -2,6 +2,7 @@
 //!
 //! Both work in rounds. A round compares listings without content, and reads only the entries that it writes.
 
+mod annotations;
 mod changes;
 mod comparison;
 mod guard;

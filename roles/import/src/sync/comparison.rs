@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::ConfigKey;
 
+use super::annotations::renewed_mark;
 use super::history::{lost_mark, was_restored};
 use super::job::SyncJob;
 use super::ledger::{LedgerPage, SyncLedger, SyncMark};
@@ -129,7 +130,6 @@ impl NamespaceComparison {
 
     /// Marks the copies that were not recorded, as after a sync was killed, or that were made in the other direction.
     fn recover_marks(&mut self, job: &SyncJob) -> Fallible {
-        let Some(source) = job.source.cluster() else { return Ok(()) };
         let keys = self.keys(job).into_iter().filter(|key| {
             let entry = self.entry(key);
             entry.has_unknown_target() && (entry.source.is_some() || job.options.prune)
@@ -137,6 +137,7 @@ impl NamespaceComparison {
         let keys = Vec::from_iter(keys.cloned());
         let results = in_parallel(&keys, |key| {
             let entry = self.entry(key);
+            let Some(source) = job.source.cluster() else { return renewed_mark(job, key, entry) };
             let Some(copy) = entry.target else { return Ok(None) };
             let marked_ms = entry.mark.map_or(0, |it| it.source_ms);
             let mark = lost_mark(source, key, copy)?.filter(|it| it.source_ms >= marked_ms);
