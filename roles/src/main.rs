@@ -247,14 +247,8 @@ fn open_all(flags: Flags, node: SessionArgs) -> Result<Nodes, Error> {
 }
 
 fn back_up(flags: Flags, args: BackupArgs) -> Result<(), Error> {
-    let client = open(flags, args.admin)?;
-    let take = || {
-        Ok(match args.allow_stale {
-            true => backup::back_up_stale(&client, !args.without_configs)?,
-            false => backup::back_up(&client, !args.without_configs)?,
-        })
-    };
-    print(backup::save(args.file.or(args.output).as_deref(), take)?)
+    let client = open(flags, args.admin.clone())?;
+    print(backup::run_backup(&client, &args)?)
 }
 
 fn export_sofaregistry(

@@ -1,5 +1,6 @@
 //! The client requests that a core cannot serve alone, and passes to the control executor.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rollcall_cluster::history::HistoryFilter;
@@ -95,6 +96,8 @@ control_queries! {
     ListConfigVersions(query: Box<VersionQuery>) -> Result<VersionPage, Refusal>;
     /// Reads the version with this id, unless it has expired.
     ReadConfigVersion(id: u64) -> Result<Option<Box<ConfigVersion>>, Refusal>;
+    /// Selects the config entries that the history shows to have never existed.
+    FindNeverStored(keys: BTreeSet<ConfigKey>) -> Result<BTreeSet<ConfigKey>, Refusal>;
     /// Finds the ports of all nodes, as far as they are known.
     FindClusterPorts -> ClusterPorts;
     /// Reports which nodes can serve clients.

@@ -55,6 +55,10 @@ impl Control {
             ControlRequest::ReadConfigVersion(id, respond) => respond(
                 self.config_version(id).await.map(|it| it.map(Box::new)).map_err(unavailable),
             ),
+            ControlRequest::FindNeverStored(keys, respond) => {
+                let found = Rc::clone(&self.settings).read_history(move |it| it.never_stored(keys));
+                respond(found.await.map_err(unavailable))
+            }
             ControlRequest::FindClusterPorts(respond) => respond(self.cluster_ports().await),
             ControlRequest::ChangeOverride(request, respond) => {
                 let OverrideRequest { caller, service, address, change } = &*request;

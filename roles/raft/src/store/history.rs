@@ -9,8 +9,8 @@
 
 mod writer;
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::ops::RangeInclusive;
 
@@ -179,6 +179,24 @@ impl HistoryReader {
             page.may_lack_later = self.gap(below)?.is_some_and(|it| *it.end() > first.id);
         }
         Ok(page)
+    }
+
+    /// Those of the `keys` that have no version. Unless the history is whole, any entry may have had one.
+    pub fn never_stored(
+        &self,
+        keys: BTreeSet<ConfigKey>,
+    ) -> Result<BTreeSet<ConfigKey>, redb::Error> {
+        let mut found = BTreeSet::new();
+        if self.summaries.len()? < self.last_id {
+            return Ok(found);
+        }
+        for key in keys {
+            let encoded = encode(&key);
+            if self.index.range((&*encoded, 0)..(&*encoded, u64::MAX))?.next().is_none() {
+                found.insert(key);
+            }
+        }
+        Ok(found)
     }
 
     /// The lowest id that a version of this entry needs to be shown.

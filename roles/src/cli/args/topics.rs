@@ -170,7 +170,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         path: "rollcall config import",
         details: "All files are checked before anything is stored. Entries that are too large, empty or not\n\
                   UTF-8 are named, and stop the import unless you pass `--skip-invalid`. An entry that already exists with the\n\
-                  same content and attributes is not a conflict, so it is safe to repeat an interrupted import.",
+                  same content, and any attributes that the files name, is no conflict, so it is safe to repeat an interrupted import.",
         examples: &[
             "rollcall config import nacos_config_export.zip --namespace prod --dry-run",
             "rollcall config import nacos_config_export.zip --namespace prod --on-conflict overwrite",
@@ -191,7 +191,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall config export",
-        details: "The file has the entries of one namespace that you may read, at one moment. Only its owner can read it.\n\
+        details: "The file has the entries of one namespace, at one moment. Only its owner can read it.\n\
                   Exits with 1 if there is no such entry.",
         examples: &["rollcall config export prod.zip --namespace prod"],
     },
@@ -354,7 +354,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         path: "rollcall backup",
         details: "The backup holds switches, the blacklist, persistent data, access keys, disabled clients and config\n\
                   entries. It does not hold the registrations of connected clients. A failure keeps the previous file.\n\n\
-                  Without the permission to read all config entries, the backup omits them, and the command warns.",
+                  The command fails unless you may read all config entries and passwords.",
         examples: &["rollcall backup operators.json"],
     },
     HelpTopic {
