@@ -99,9 +99,31 @@ pub fn key_in(store: &ConfigStore, name: &ConfigName) -> Result<ConfigKey, Refus
     Ok(ConfigKey::new(namespaces::resolve(store, &name.tenant), &name.group, &name.data_id)?)
 }
 
-/// What a request leaves as it is. Nacos resets the other attributes if they are omitted.
+/// What a request does not name, and so leaves as it is.
 pub fn kept_by(publish: &ConfigPublish) -> KeptAttributes {
-    KeptAttributes { app: publish.omits_app, tags: publish.omits_tags, ..KeptAttributes::default() }
+    KeptAttributes {
+        kind: publish.kind.is_empty(),
+        app: publish.omits_app,
+        description: publish.omits_description,
+        tags: publish.omits_tags,
+        data_key: publish.data_key.is_empty(),
+    }
+}
+
+/// Refuses a publish with the parameter `betaIps` that adds no address to a running beta. In Nacos it
+/// promotes the beta, and its author stops the beta next.
+pub fn check_beta_parameter(store: &ConfigStore, command: &ConfigCommand) -> Result<(), Refusal> {
+    let is_promotion = |entry: &Arc<ConfigEntry>| {
+        let rules = store.counterpart(entry).and_then(|it| it.gray()).zip(entry.gray());
+        rules.is_some_and(|(running, given)| {
+            given.addresses().iter().all(|it| running.addresses().binary_search(it).is_ok())
+        })
+    };
+    if command.entries().iter().any(is_promotion) {
+        let message = "the entry has a beta for these addresses, so the parameter betaIps is ambiguous; omit it to publish to all clients, or send it as a header to change the beta";
+        return Err(Refusal::new(RefusalKind::Malformed, message));
+    }
+    Ok(())
 }
 
 /// The format that clients see for an entry.
@@ -169,10 +191,10 @@ pub fn annotate_command(
     Ok((ConfigCommand::Put { entry, expected: ConfigCondition::Md5(stored.md5().into()) }, kept))
 }
 
-/// The command for a client's request to remove an entry, or only the gray version that it names.
+/// The command for a client's request to remove an entry with its gray versions, or only the one that it names.
 pub fn remove_command(key: ConfigKey, gray: &str) -> Result<ConfigCommand, Refusal> {
     if gray.is_empty() {
-        return Ok(ConfigCommand::Remove { key });
+        return Ok(ConfigCommand::RemoveWithGray { key, expected: ConfigCondition::Any });
     }
     let (name, expected) = (GrayRule::name_of(gray)?, ConfigCondition::Any);
     Ok(ConfigCommand::Gray { key, name, expected, change: GrayChange::Stop })

@@ -1,5 +1,6 @@
 //! A client's request to listen to config entries, checked against the guard.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -104,6 +105,8 @@ pub(super) struct RequestedListen {
     pub(super) is_allowed: bool,
     /// Whether the client has the current content.
     pub(super) is_current: bool,
+    /// Whether the client has content, and the store no version at all.
+    pub(super) is_missing: bool,
 }
 
 /// A request, compared with the entries at one moment.
@@ -144,6 +147,8 @@ impl ListenRequest {
             let checked = guard.check_config(&grant, Permission::ReadConfig, &key.key);
             listens.push(RequestedListen {
                 is_allowed: checked.is_ok(),
+                is_missing: !normalized(md5).is_empty()
+                    && store.versions(&key.key).next().is_none(),
                 is_current: normalized(md5) == md5_for(client, store.versions(&key.key)),
                 key,
             });
@@ -155,6 +160,14 @@ impl ListenRequest {
                 let (peer, client) = (caller.peer, client.clone());
                 Ok(Self { grant, peer, client, listens, partial_refusal })
             }
+        }
+    }
+
+    /// Leaves the client its content of the missing entries that the store has never had. Their absence is no
+    /// deletion, and an SDK that reads them erases what may be the last copy.
+    pub fn ignore_absence(&mut self, never_stored: &BTreeSet<ConfigKey>) {
+        for listen in self.listens.iter_mut().filter(|it| it.is_missing) {
+            listen.is_current |= never_stored.contains(&listen.key.key);
         }
     }
 

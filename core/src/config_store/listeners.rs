@@ -63,6 +63,8 @@ pub struct Notification {
 struct Topic {
     /// Its versions as of the last write, from which each listener chooses.
     versions: Box<[Arc<ConfigEntry>]>,
+    /// Whether it has had a version while it had listeners.
+    was_stored: bool,
     /// The number of its latest change, unique among all topics.
     change: u64,
     /// Each listener, with its spelling of the namespace.
@@ -311,6 +313,23 @@ impl ConfigListeners {
         !self.may_be_behind && changed.any(|it| !is_verified(&it.key))
     }
 
+    /// The missing entries that the client has content of, unless this core has seen their deletion. The driver
+    /// must ask the history whether they were deleted, and [ignore](ListenRequest::ignore_absence) the others.
+    pub fn unexplained(&self, request: &ListenRequest) -> BTreeSet<ConfigKey> {
+        let missing = request.listens.iter().filter(|it| it.is_missing).map(|it| &it.key.key);
+        missing.filter(|key| !self.was_stored(key)).cloned().collect()
+    }
+
+    /// Whether this core has seen a version of an entry that has listeners.
+    pub fn was_stored(&self, key: &ConfigKey) -> bool {
+        self.topics.get(key).is_some_and(|it| it.was_stored)
+    }
+
+    /// Whether other nodes may have newer entries.
+    pub fn may_be_behind(&self) -> bool {
+        self.may_be_behind
+    }
+
     /// The entries that the response to a request reports as changed. While this node may be behind,
     /// the client is notified of them later instead.
     pub fn changes_for(&self, request: &ListenRequest) -> Vec<ConfigName> {
@@ -342,6 +361,7 @@ impl ConfigListeners {
             let topic = entry.or_insert_with(|| {
                 self.last_change += 1;
                 Topic {
+                    was_stored: store.versions(&key.key).next().is_some(),
                     versions: store.versions(&key.key).cloned().collect(),
                     change: self.last_change,
                     listeners: BTreeSet::new(),
@@ -421,6 +441,7 @@ impl ConfigListeners {
             return;
         };
         let before = std::mem::replace(&mut topic.versions, store.versions(key).cloned().collect());
+        topic.was_stored |= !topic.versions.is_empty();
         let mut is_numbered = false;
         for &(id, spelling) in &topic.listeners {
             let Some(listener) = self.listeners.get_mut(&id) else {

@@ -21,7 +21,7 @@ pub mod rollback;
 mod scoped;
 pub mod search;
 pub mod versions;
-mod warnings;
+pub mod warnings;
 
 use std::cell::Ref;
 use std::sync::Arc;

@@ -321,10 +321,14 @@ impl ClientConfigs {
         let (bytes, kept) = (publish.content.len(), config_store::kept_by(&publish));
         let _reserved = ReservedBytes::new(&self.write_bytes, bytes)?;
         let memory = self.reserve(TransferKind::Write, limits::TRANSFER_COPIES * bytes).await?;
-        let now_ms = Clock::now().wall_ms;
+        let (now_ms, has_beta_parameter) = (Clock::now().wall_ms, publish.has_beta_parameter);
         let command =
             off_core_if_large(bytes, move || config_store::put_command(key, publish, now_ms))
                 .await??;
+        if has_beta_parameter {
+            self.control.catch_up(caller.peer.ip()).await?;
+            config_store::check_beta_parameter(&self.current(), &command)?;
+        }
         self.write_config(client, command, kept, memory).await
     }
 

@@ -21,12 +21,12 @@ use rollcall_protocol::nacos::PersistentInstance;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use crate::cli::args::RestoreArgs;
+use crate::cli::args::{BackupArgs, RestoreArgs};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::output_file::{self, Readers};
 use entries::RestoredEntries;
-use file::{BackupFile, OMITTED, Sections, VALUES};
+use file::{BackupFile, CONFIGS, OMITTED, Sections, VALUES};
 
 /// The path for backing up and restoring the operator settings.
 const BACKUP: &str = "/api/operators";
@@ -41,15 +41,13 @@ const INSTANCE_BATCH_MAX: usize = 32;
 const LOSES_ACCESS: &str = "nothing was restored: the keys in the backup would end the trust in loopback before the rest is stored; \
 run the command on the node's host with sudo, or set ROLLCALL__ADMIN__TOKEN to the content of local.token in its data directory";
 
-/// The node's backup. It is received whole first, so that a failure prints nothing.
-pub fn back_up(client: &CommandClient, with_configs: bool) -> Result<Output, StatusError> {
-    fetch(client, if with_configs { "" } else { "?configs=false" })
-}
+/// The sections of a backup, without their items.
+type SectionNames = BTreeMap<String, Vec<IgnoredAny>>;
 
-/// Like [`back_up`], also if the node may lack recent changes.
-pub fn back_up_stale(client: &CommandClient, with_configs: bool) -> Result<Output, StatusError> {
-    let configs = if with_configs { "" } else { "&configs=false" };
-    fetch(client, &format!("?stale=true{configs}"))
+/// `rollcall backup`. The backup is received whole first, so that a failure prints nothing.
+pub fn run_backup(client: &CommandClient, args: &BackupArgs) -> Result<Output, Error> {
+    let file = args.file.as_deref().or(args.output.as_deref());
+    save(file, || Ok(fetch(client, args, file)?))
 }
 
 /// Writes the result of `take` to `file`, and returns the confirmation. Without a file, or with `-`,
@@ -67,24 +65,44 @@ pub fn save(
     Ok(Output::line(format!("Wrote {}", file.display())))
 }
 
-fn fetch(client: &CommandClient, query: &str) -> Result<Output, StatusError> {
+fn fetch(
+    client: &CommandClient,
+    args: &BackupArgs,
+    file: Option<&Path>,
+) -> Result<Output, StatusError> {
+    let query = match (args.allow_stale, args.without_configs) {
+        (false, false) => "",
+        (false, true) => "?configs=false",
+        (true, false) => "?stale=true",
+        (true, true) => "?stale=true&configs=false",
+    };
     let json = client.request("GET", &format!("{BACKUP}{query}"), "")?;
-    let sections: BTreeMap<String, Vec<IgnoredAny>> = client.parse(&json)?;
+    let sections: SectionNames = client.parse(&json)?;
+    if !sections.contains_key(VALUES) {
+        return Err(client.unexpected("not a backup"));
+    }
+    let is_empty = !args.without_configs && !sections.contains_key(CONFIGS);
+    let mut gaps = Vec::new();
     if sections.contains_key(OMITTED) {
-        warn(
-            "this backup lacks the config entries; they need the admin token, the role administer, or a key with --read-config '*'; to omit them without this warning, use --without-configs",
-        );
+        gaps.push("this backup lacks the config entries; they need the admin token, the role administer, or a key with --read-config '*'; to omit them, use --without-configs");
+    } else if is_empty && file.is_some_and(has_configs) {
+        gaps.push("the node has no config entries, but the file has some; if the node has lost its data, restore the file");
     }
     if json.contains(HIDDEN_HASH) {
-        warn(
-            "this backup lacks the passwords of access keys; they need the admin token or the role administer",
-        );
+        gaps.push("this backup lacks the passwords of access keys; they need the admin token or the role administer");
     }
-    if sections.contains_key(VALUES) {
-        Ok(Output::json(&json))
-    } else {
-        Err(client.unexpected("not a backup"))
+    if gaps.is_empty() || args.allow_partial || args.without_configs {
+        gaps.into_iter().for_each(warn);
+        return Ok(Output::json(&json));
     }
+    gaps.push("nothing was saved; to accept such a backup, use --allow-partial");
+    Err(StatusError::Explained(gaps.into_iter().map(str::to_owned).collect()))
+}
+
+/// Whether a file is a backup with config entries.
+fn has_configs(file: &Path) -> bool {
+    let bytes = if file.is_file() { std::fs::read(file).unwrap_or_default() } else { Vec::new() };
+    serde_json::from_slice::<SectionNames>(&bytes).is_ok_and(|it| it.contains_key(CONFIGS))
 }
 
 /// `rollcall restore`: restores or previews a file, or the entries that `args` select from it.

@@ -5,6 +5,7 @@ mod export;
 pub(super) mod gray;
 mod history;
 mod import;
+mod kept;
 mod listeners;
 mod sync;
 pub(super) mod upload;
@@ -25,7 +26,7 @@ use rollcall_console::figures;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_meta_core::config_store::{ConfigKey, DEFAULT_NAMESPACE, GrayRule};
-use rollcall_protocol::encoding::saved_text::{self, BYTE_ORDER_MARK};
+use rollcall_protocol::encoding::saved_text;
 use serde_json::{Value, json};
 
 use crate::cli::admin_commands::escaped;
@@ -148,7 +149,7 @@ fn set(client: &CommandClient, args: &SetArgs, rule: Option<&GrayRule>) -> Resul
         "betaIps": rule.and_then(GrayRule::beta_addresses), "grayTag": rule.and_then(GrayRule::selected_tag),
         "grayPercent": rule.and_then(GrayRule::percent),
     });
-    let body = content_request(&key, &args.value, fields, advice)?;
+    let body = content_request(&args.value, fields, advice)?;
     let response = request(client, "POST", "/api/config/set", &key, &body)?;
     let EntryWrite { md5, changed, warnings } = client.data(client.confirmed(&response)?)?;
     warnings.iter().for_each(|it| warn(it));
@@ -160,30 +161,19 @@ fn set(client: &CommandClient, args: &SetArgs, rule: Option<&GrayRule>) -> Resul
 }
 
 /// The JSON object `fields` with the content and its attributes. `advice` is for an empty content.
-fn content_request(
-    key: &ConfigKey,
-    args: &ContentArgs,
-    mut fields: Value,
-    advice: &str,
-) -> Result<String, Error> {
+fn content_request(args: &ContentArgs, mut fields: Value, advice: &str) -> Result<String, Error> {
     let kind = args.kind.as_deref().map(known_kind).transpose().map_err(Error::input)?;
     let content = content(args).map_err(Error::input)?;
     if content.trim_ascii().is_empty() {
         return Err(Error::input(format!("the content is empty; {advice}")));
     }
-    if content.starts_with(BYTE_ORDER_MARK) {
-        warn("the content starts with a byte order mark, which clients receive as part of it");
-    }
+
     if args.content.as_deref().is_some_and(looks_like_file_name) {
         warn(
             "the content looks like the name of a file, and is stored as it is; to store a file's content, use --file",
         );
     }
-    if record::is_encrypted_name(key.data_id()) && args.encrypted_data_key.is_none() {
-        warn(
-            "Rollcall does not encrypt cipher-* entries; the content is stored as it is, and new content has no data key",
-        );
-    }
+
     fields["content"] = content.into();
     fields["type"] = kind.into();
     fields["app"] = args.app.as_deref().into();
@@ -264,17 +254,7 @@ fn list(client: &CommandClient, args: &ListArgs) -> Result<Output, StatusError> 
     };
     let filters =
         [namespace, args.group.as_deref(), args.named.as_deref()].map(Option::unwrap_or_default);
-    let (mut configs, mut after) = (Vec::new(), Some(String::new()));
-    while let Some(previous) = after {
-        let page = fetch_page(client, filters, &previous)?;
-        configs.extend(page.configs);
-        if page.next.as_ref() == Some(&previous) {
-            return Err(
-                client.unexpected("the next page of the list does not follow the previous one")
-            );
-        }
-        after = page.next;
-    }
+    let configs = fetch_all(client, filters)?;
     if configs.is_empty() {
         let [namespace, group, named] = filters;
         let wanted = ScopedName::entry(named, namespace, group);
@@ -309,6 +289,21 @@ pub(super) fn data_ids(
     let page = fetch_page(client, [namespace, group, named], "")?;
     let entries: Vec<EntryDescription> = client.data(Some(page.configs.into()))?;
     Ok(entries.into_iter().map(|it| it.data_id).collect())
+}
+
+fn fetch_all(client: &CommandClient, filters: [&str; 3]) -> Result<Vec<Value>, StatusError> {
+    let (mut configs, mut after) = (Vec::new(), Some(String::new()));
+    while let Some(previous) = after {
+        let page = fetch_page(client, filters, &previous)?;
+        configs.extend(page.configs);
+        if page.next.as_ref() == Some(&previous) {
+            return Err(
+                client.unexpected("the next page of the list does not follow the previous one")
+            );
+        }
+        after = page.next;
+    }
+    Ok(configs)
 }
 
 fn fetch_page(

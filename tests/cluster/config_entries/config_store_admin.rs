@@ -7,6 +7,7 @@ mod drafts;
 mod gray;
 mod history;
 mod import;
+mod losses;
 mod percentages;
 mod permissions;
 mod reviewed_backup;

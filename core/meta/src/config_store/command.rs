@@ -33,9 +33,9 @@ pub enum ConfigCommand {
     /// Adds or replaces an entry, the gray version of the same name, or the same author's draft.
     /// The others stay as they are.
     Put { entry: Arc<ConfigEntry>, expected: ConfigCondition },
-    /// Removes an entry, if there is one. As in Nacos, its gray versions stay.
+    /// Removes the ordinary version of an entry, if there is one. Only stored logs have it.
     Remove { key: ConfigKey },
-    /// Removes an entry that must have a certain content.
+    /// The same, if it has a certain content.
     RemoveIf {
         key: ConfigKey,
         /// The MD5 of that content.

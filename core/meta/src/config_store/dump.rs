@@ -37,6 +37,8 @@ pub struct NacosDump {
     pub tenants: Vec<TenantInfoRow>,
     /// The first of each kind of statement that has less effect than its author may expect.
     pub warnings: Vec<DumpMessage>,
+    /// Whether the script lacks the end that its beginning announces. The first warning then says so.
+    pub lacks_end: bool,
 }
 
 /// A config entry. It has no `Debug`, so that it cannot be logged.

@@ -57,6 +57,17 @@ impl KeptAttributes {
         }
     }
 
+    /// Those that an entry from a file lacks.
+    pub fn empty_in(entry: &ConfigEntry) -> Self {
+        Self {
+            kind: entry.kind().is_empty(),
+            app: entry.app().is_empty(),
+            description: entry.description().is_empty(),
+            tags: entry.stored_tags().is_empty(),
+            data_key: entry.data_key().is_empty(),
+        }
+    }
+
     /// Whether it keeps all attributes that do not belong to the content.
     pub fn keeps_all(self) -> bool {
         self.kind && self.app && self.description && self.tags
@@ -109,6 +120,20 @@ impl ConfigEntry {
     #[must_use]
     pub fn in_default_namespace(self) -> Self {
         Self { key: self.key.in_default_namespace(), ..self }
+    }
+
+    /// Sets the type.
+    pub fn with_kind(mut self, kind: &str) -> Result<Self, ConfigRefusal> {
+        ConfigPart::Kind.check(kind.len())?;
+        self.record.attributes.kind = kind.into();
+        Ok(self)
+    }
+
+    /// Takes the `kept` attributes from another entry.
+    #[must_use]
+    pub fn keeping(mut self, previous: &Self, kept: KeptAttributes) -> Self {
+        self.record.keep(&previous.record, kept);
+        self
     }
 
     /// Sets the description.
@@ -335,13 +360,19 @@ impl ConfigEntry {
         if entry.gray.is_some() && entry.md5 == previous.md5 {
             entry.modified_ms = previous.modified_ms;
         }
-        let (own, former) = (&mut entry.attributes, &previous.attributes);
+        entry.keep(previous, kept);
+    }
+}
+
+impl EntryRecord {
+    fn keep(&mut self, previous: &Self, kept: KeptAttributes) {
+        let (own, former) = (&mut self.attributes, &previous.attributes);
         for (is_kept, attribute, value) in [
             (kept.kind, &mut own.kind, &former.kind),
             (kept.app, &mut own.app, &former.app),
             (kept.description, &mut own.description, &former.description),
-            (kept.tags, &mut entry.tags, &previous.tags),
-            (kept.data_key, &mut entry.data_key, &previous.data_key),
+            (kept.tags, &mut self.tags, &previous.tags),
+            (kept.data_key, &mut self.data_key, &previous.data_key),
         ] {
             if is_kept {
                 attribute.clone_from(value);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::command::{ConfigBatch, ConfigCommand};
 use super::edit::EditRules;
-use super::entry::{ConfigEntry, EntryLayout};
+use super::entry::{ConfigEntry, EntryLayout, KeptAttributes};
 use super::entry_map::{ConfigChange, Position};
 use super::entry_set::EntrySet;
 use super::key::{ConfigKey, namespace_or_default};
@@ -54,6 +54,18 @@ impl ConfigStore {
     /// Returns the version or the draft that `entry` would replace.
     pub fn counterpart(&self, entry: &ConfigEntry) -> Option<&Arc<ConfigEntry>> {
         self.entries.counterpart(entry)
+    }
+
+    /// Gives an entry the data key that its content has in the version that it replaces, or else in another
+    /// version. A data key belongs to its ciphertext, so the result stays right whatever is committed first.
+    pub fn with_known_data_key(&self, entry: ConfigEntry) -> ConfigEntry {
+        let mut versions = self.counterpart(&entry).into_iter().chain(self.versions(entry.key()));
+        match versions.find(|it| it.md5() == entry.md5() && it.content() == entry.content()) {
+            Some(same) => {
+                entry.keeping(same, KeptAttributes { data_key: true, ..KeptAttributes::default() })
+            }
+            None => entry,
+        }
     }
 
     /// Returns the draft of this author for an entry.
@@ -282,6 +294,11 @@ impl ConfigStore {
     /// Whether the store has been written to.
     pub fn is_used(&self) -> bool {
         !self.is_empty() || !self.batches.is_empty()
+    }
+
+    /// Whether the store has never had an entry.
+    pub fn is_pristine(&self) -> bool {
+        self.is_empty() && self.cursor.map_or(!self.is_used(), |it| it.last_id == 0)
     }
 
     /// The changes that lead from these entries, gray versions and drafts to those of `after`. It takes

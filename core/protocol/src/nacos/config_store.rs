@@ -59,6 +59,10 @@ pub struct ConfigPublish {
     pub omits_app: bool,
     /// The same for the search labels.
     pub omits_tags: bool,
+    /// The same for the description.
+    pub omits_description: bool,
+    /// Whether the addresses are an HTTP parameter, which Nacos ignores.
+    pub has_beta_parameter: bool,
 }
 
 impl fmt::Debug for ConfigPublish {
@@ -203,8 +207,11 @@ impl ConfigRequest {
                 content: fields.content.unwrap_or_default(),
                 cas_md5: fields.cas_md5.unwrap_or_default(),
                 kind: more.r#type.unwrap_or_default(),
-                omits_app: more.app_name.is_none(),
-                omits_tags: more.config_tags.is_none(),
+                // The Go SDK sends empty texts for what its caller has not set.
+                omits_app: more.app_name.as_deref().is_none_or(str::is_empty),
+                omits_tags: more.config_tags.as_deref().is_none_or(str::is_empty),
+                omits_description: more.desc.as_deref().is_none_or(str::is_empty),
+                has_beta_parameter: false,
                 tags: more.config_tags.unwrap_or_default(),
                 data_key: more.encrypted_data_key.unwrap_or_default(),
                 beta_addresses: unless_blank(more.beta_ips).unwrap_or_default(),

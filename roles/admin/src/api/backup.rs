@@ -218,6 +218,7 @@ async fn try_restore(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespons
     let mut backup = parse(call)?;
     let entries = record::to_entries(&backup.configs, node.wall_ms());
     let entries = entries.map_err(|why| ApiError::Invalid { why })?;
+    let omitted = backup.configs.iter().map(ConfigRecord::omitted).collect();
     let detail = (!entries.is_empty()).then(|| audit_detail(&entries));
     // The entries come last, after the keys that protect them and the end of the temporary key.
     let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default() && entries.is_empty();
@@ -235,8 +236,13 @@ async fn try_restore(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespons
     notes.extend(SkippedCredential::warning(&skipped));
     notes.extend(side_effects(&node.meta(), &commands, call.access.requires_keys));
     notes.extend(call.configs.warnings_without_syntax(&entries));
-    let mut import =
-        CheckedImport::new(&call.configs, entries, ImportAction::Overwrite, Consent::Policy)?;
+    let mut import = CheckedImport::with_omitted(
+        &call.configs,
+        entries,
+        omitted,
+        ImportAction::Overwrite,
+        Consent::Policy,
+    )?;
     let stored = async {
         let commands = logins::link(node, &call.access, commands, has_more_keys, false).await?;
         writer.commit_once(commands).await?;

@@ -238,7 +238,9 @@ pub async fn import(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespo
         detail.extend([" namespace=", id]);
     }
     let mut created_namespaces = import::check_namespaces(configs, &namespaces)?;
-    let mut checked = CheckedImport::new(configs, entries, on_conflict, Consent::Policy)?;
+    let omitted = records.iter().map(ConfigRecord::omitted).collect();
+    let mut checked =
+        CheckedImport::with_omitted(configs, entries, omitted, on_conflict, Consent::Policy)?;
     if !is_dry_run {
         checked.store(&editor(call)?).await?;
         created_namespaces = import::create_namespaces(configs, &namespaces).await?;

@@ -9,7 +9,8 @@ use rollcall_core::access::Caller;
 use rollcall_core::config_store::ConfigOutcome;
 use rollcall_meta_core::auth::closed::is_closed;
 use rollcall_meta_core::config_store::{
-    ConfigAuthor, ConfigCommand, ConfigEntry, ConfigKey, ConfigRefusal, KeptAttributes,
+    ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
+    KeptAttributes,
 };
 use rollcall_protocol::refusal::Refusal;
 
@@ -57,7 +58,8 @@ impl ClientEditor {
     /// Removes entries. The writes share their commits, so some may succeed although one fails.
     pub async fn remove(&self, keys: Vec<ConfigKey>) -> Result<(), Refusal> {
         let (editor, mut outcome) = (self.editor(), Ok(()));
-        let commands = keys.into_iter().map(|key| ConfigCommand::Remove { key });
+        let removal = |key| ConfigCommand::RemoveWithGray { key, expected: ConfigCondition::Any };
+        let commands = keys.into_iter().map(removal);
         let queued = commands.map(|it| (editor.queue(editor.write(it.clone())), it));
         for (pending, command) in Vec::from_iter(queued) {
             outcome = outcome.and(self.finish(&command, pending.await).map(drop));
@@ -115,7 +117,7 @@ impl ClientEditor {
 /// The action and the parameters for the audit log, which never gets content.
 fn describe(command: &ConfigCommand) -> (&'static str, String) {
     let action = match command {
-        ConfigCommand::Remove { .. } => "remove config entry",
+        ConfigCommand::RemoveWithGray { .. } => "remove config entry",
         ConfigCommand::Gray { .. } => "stop gray release",
         ConfigCommand::Put { entry, .. } if entry.gray().is_some() => "publish gray release",
         ConfigCommand::PutAll { entries, .. } => {

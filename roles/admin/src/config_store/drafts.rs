@@ -84,11 +84,14 @@ impl ConfigEditor<'_> {
         settings::require_current(self.node).await?;
         let (ordinary, previous) =
             (find(self.node, key).ok(), self.configs.stored_draft(key, author).ok());
-        let entry = edit.prepare_proposal(
+        let mut entry = edit.prepare_proposal(
             key,
             [ordinary.as_deref(), previous.as_deref()],
             self.node.wall_ms(),
         )?;
+        if edit.data_key.is_none() && self.configs.may_read(key) {
+            entry = self.node.configs().with_known_data_key(entry);
+        }
         if let Some(ordinary) = &ordinary {
             self.check_proposed_change(ordinary, &edit, &entry)?;
         }

@@ -7,11 +7,11 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::MetaRefusal;
 use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
-    ConfigStore, ConfigWrite, DraftChange, GrayRule, KeptAttributes,
+    ConfigWrite, DraftChange, GrayRule, KeptAttributes,
 };
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
-use super::record::ConfigRecord;
+use super::record::{ConfigRecord, is_encrypted_name};
 use super::{
     CHANGED, ConfigNode, ScopedConfigs, condition, find, find_version, invalid, no_such_entry,
 };
@@ -91,23 +91,31 @@ impl ConfigEditor<'_> {
         self.check_condition(key, &edit.expected)?;
         let gray_name = edit.gray.as_ref().map_or("", GrayRule::name);
         let current = find_version(self.node, key, gray_name).or_else(|_| find(self.node, key));
-        let entry = Arc::new(edit.to_entry(key, current.ok().as_deref(), self.node.wall_ms())?);
+        let entry = edit.to_entry(key, current.ok().as_deref(), self.node.wall_ms())?;
         // This node may not have the latest attributes.
         let kept = KeptAttributes {
             kind: edit.kind.is_none(),
             app: edit.app.is_none(),
             description: edit.description.is_none(),
             tags: edit.tags.is_none(),
-            data_key: false,
+            data_key: edit.data_key.is_none(),
         };
         let conflict = match edit.expected {
             ConfigCondition::Absent => "already exists",
             _ if edit.seen.is_some() => "was changed or deleted by someone else",
             _ => CHANGED,
         };
-        let put = ConfigCommand::Put { entry: Arc::clone(&entry), expected: edit.expected };
+        let put = ConfigCommand::Put { entry: Arc::new(entry.clone()), expected: edit.expected };
         let write = self.publication(put, kept, edit.origin.as_deref()).await;
         let conflict = format!("config entry {entry} {conflict}");
+        // A kept data key shows that the content is the stored one.
+        let entry = match write.command.entries() {
+            [written] if self.configs.may_read(key) => Arc::clone(written),
+            _ => {
+                let data_key = edit.data_key.as_deref().unwrap_or_default();
+                Arc::new(entry.with_data_key(data_key).map_err(WriteError::Refused)?)
+            }
+        };
         let changed = self.commit(ConfigWrite { seen: edit.seen, ..write }, &conflict).await?;
         Ok((entry, changed > 0 || !self.configs.may_read(key)))
     }
@@ -117,7 +125,7 @@ impl ConfigEditor<'_> {
         self.configs.check_write(key)?;
         let expected = condition(md5, false)?;
         self.check_condition(key, &expected)?;
-        let command = removal(&self.node.configs(), key, expected);
+        let command = ConfigCommand::RemoveWithGray { key: key.clone(), expected };
         match self.commit(self.write(command), &format!("config entry {key} {CHANGED}")).await? {
             0 => Err(no_such_entry(key)),
             _ => Ok(()),
@@ -137,13 +145,22 @@ impl ConfigEditor<'_> {
         ConfigWrite::new(command, self.author.clone(), self.node.wall_ms())
     }
 
-    /// Like [`Self::write`], but a gray version gets its base. Those of a restore or a rollback bring their own.
+    /// Like [`Self::write`], but a gray version gets its base, and a ciphertext its data key. Those of a restore
+    /// or a rollback bring their own.
     pub(super) async fn publication(
         &self,
         mut command: ConfigCommand,
         mut kept: KeptAttributes,
         origin: Option<&str>,
     ) -> ConfigWrite {
+        if let ConfigCommand::Put { entry, .. } = &mut command
+            && std::mem::take(&mut kept.data_key)
+        {
+            if is_encrypted_name(entry.key().data_id()) {
+                may_be_stale(self.node).await;
+            }
+            *entry = Arc::new(self.node.configs().with_known_data_key(ConfigEntry::clone(entry)));
+        }
         if let ConfigCommand::Put { entry, .. } = &mut command
             && entry.gray().is_some()
         {
@@ -196,20 +213,6 @@ impl ConfigEditor<'_> {
             }
             error => error.into(),
         })
-    }
-}
-
-/// The command that deletes an entry with its gray versions, if its ordinary version meets the condition.
-pub(super) fn removal(
-    store: &ConfigStore,
-    key: &ConfigKey,
-    expected: ConfigCondition,
-) -> ConfigCommand {
-    let (has_gray, key) = (store.gray_versions(key).next().is_some(), key.clone());
-    match expected {
-        expected if has_gray => ConfigCommand::RemoveWithGray { key, expected },
-        ConfigCondition::Md5(md5) => ConfigCommand::RemoveIf { key, md5 },
-        _ => ConfigCommand::Remove { key },
     }
 }
 

@@ -10,11 +10,14 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
+use rollcall_base::config_store::kind::with_implied_kind;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::Rights;
-use rollcall_meta_core::config_store::{ConfigEntry, ConfigStore, memory_for_new_entries};
+use rollcall_meta_core::config_store::{
+    ConfigEntry, ConfigStore, KeptAttributes, memory_for_new_entries,
+};
 use rollcall_meta_core::namespaces::{self, UnusableId};
 use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 
@@ -25,7 +28,10 @@ pub(super) use writer::ImportWriter;
 
 /// A batch that the caller may write, compared with the store.
 pub struct CheckedImport {
+    /// Those that the caller may read are [`completed`].
     entries: Vec<Arc<ConfigEntry>>,
+    /// For each entry, the attributes that its source does not name.
+    omitted: Vec<KeptAttributes>,
     pub report: ImportReport,
     /// The store at the time of the comparison.
     store: ConfigStore,
@@ -42,15 +48,27 @@ pub enum Consent {
     /// Only what a preview has shown, so the import stops.
     Preview,
     /// What the policy allows in Nacos. Every existing entry is a conflict, the entries before an abort are
-    /// stored, and an entry without an application or tags keeps those that it has.
+    /// stored.
     Nacos,
 }
 
 impl CheckedImport {
-    /// Checks a batch without storing it.
+    /// Checks a batch without storing it. An empty attribute leaves the stored one as it is.
     pub fn new(
         configs: &ScopedConfigs,
         entries: Vec<Arc<ConfigEntry>>,
+        on_conflict: ImportAction,
+        consent: Consent,
+    ) -> Result<Self, ApiError> {
+        let omitted = entries.iter().map(|it| KeptAttributes::empty_in(it)).collect();
+        Self::with_omitted(configs, entries, omitted, on_conflict, consent)
+    }
+
+    /// Like [`Self::new`], but only the attributes that are `omitted` of each entry stay as they are.
+    pub fn with_omitted(
+        configs: &ScopedConfigs,
+        entries: Vec<Arc<ConfigEntry>>,
+        omitted: Vec<KeptAttributes>,
         on_conflict: ImportAction,
         consent: Consent,
     ) -> Result<Self, ApiError> {
@@ -62,8 +80,10 @@ impl CheckedImport {
             }
         }
         let store = configs.node.configs().clone();
+        let report = ImportReport::default();
         let mut checked =
-            Self { entries, report: ImportReport::default(), store, on_conflict, consent };
+            Self { entries, omitted, report, store: store.clone(), on_conflict, consent };
+        (0..checked.entries.len()).for_each(|index| checked.complete(configs, index, &store));
         checked.report = checked.compare(configs, configs.node.facts().configs.memory_limit);
         Ok(checked)
     }
@@ -123,6 +143,13 @@ impl CheckedImport {
         }
     }
 
+    /// Completes one entry with what the caller may read of `store`.
+    fn complete(&mut self, rights: &Rights, index: usize, store: &ConfigStore) {
+        let (entry, empty) = (&mut self.entries[index], ConfigStore::default());
+        let store = if rights.may_read(entry.key()) { store } else { &empty };
+        *entry = completed(entry, self.omitted[index], store);
+    }
+
     /// What happens to an entry, given the `current` one. It shows nothing of content that the caller may not read.
     fn decide(
         &self,
@@ -167,6 +194,21 @@ impl CheckedImport {
         report.free_memory_bytes = memory_limit.saturating_sub(store.memory_bytes());
         report
     }
+}
+
+/// An entry with the stored values of the attributes that its source has `omitted`.
+fn completed(
+    entry: &Arc<ConfigEntry>,
+    omitted: KeptAttributes,
+    store: &ConfigStore,
+) -> Arc<ConfigEntry> {
+    let own = ConfigEntry::clone(entry);
+    let entry = match store.counterpart(entry) {
+        Some(current) => own.keeping(current, KeptAttributes { data_key: false, ..omitted }),
+        None if omitted.kind => with_implied_kind(own),
+        None => own,
+    };
+    Arc::new(if omitted.data_key { store.with_known_data_key(entry) } else { entry })
 }
 
 fn value_of(entry: &ConfigEntry) -> [&str; 6] {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 pub(crate) use rollcall_base::config_store::kind::inferred_kind;
 use rollcall_meta_core::config_store::{
-    Approval, ConfigAttributes, ConfigEntry, ConfigKey, GrayRule, Percent, Review,
+    Approval, ConfigAttributes, ConfigEntry, ConfigKey, GrayRule, KeptAttributes, Percent, Review,
 };
 use serde::{Deserialize, Serialize};
 
@@ -165,6 +165,18 @@ impl ConfigRecord {
     /// The record for an export or a copy. An approval holds only for its own entry.
     pub fn copy_of(entry: &ConfigEntry) -> Self {
         Self { approval: None, ..Self::of(entry) }
+    }
+
+    /// The attributes that it does not name. A record with its times is from a backup, and is the whole entry.
+    pub fn omitted(&self) -> KeptAttributes {
+        let omits = |field: &Option<String>| field.is_none() && self.created_ms.is_none();
+        KeptAttributes {
+            kind: omits(&self.kind),
+            app: omits(&self.app),
+            description: omits(&self.description),
+            tags: omits(&self.tags),
+            data_key: omits(&self.encrypted_data_key),
+        }
     }
 
     /// The entry, or why the store cannot take it.

@@ -9,7 +9,7 @@ use rollcall_meta_core::config_store::{
 };
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
-use super::editor::{WriteError, removal};
+use super::editor::WriteError;
 use super::{ConfigEditor, ScopedConfigs, rollback};
 use crate::operations::settings;
 
@@ -65,7 +65,8 @@ impl ConfigEditor<'_> {
         for (key, seen) in reviewed {
             if checksum(&store, self.configs, &key).as_deref() == Some(seen) {
                 let expected = ConfigCondition::still(store.get(&key).map(|it| &**it));
-                queued.push((self.queue(self.write(removal(&store, &key, expected))), key));
+                let removal = ConfigCommand::RemoveWithGray { key: key.clone(), expected };
+                queued.push((self.queue(self.write(removal)), key));
             } else {
                 report.changed.push(key);
             }

@@ -9,8 +9,10 @@ use rollcall_core::config_store::size_warning;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::config_store::{ConfigCommand, ConfigEntry, ConfigKey, ConfigStore};
+use rollcall_protocol::encoding::saved_text::BYTE_ORDER_MARK;
 
 use super::ScopedConfigs;
+use super::record::is_encrypted_name;
 use crate::node::LargeResponsePermit;
 use crate::operations::config_checks::{background, syntax};
 
@@ -40,6 +42,7 @@ impl ScopedConfigs {
         for entry in entries {
             warnings.extend(size_warning(entry.content()).map(|why| format!("{entry}: {why}")));
             warnings.extend(self.missed_clients(entry));
+            warnings.extend(of_content(entry).map(|why| format!("{entry}: {why}")));
         }
         warnings
     }
@@ -50,6 +53,22 @@ impl ScopedConfigs {
         (self.may_list(key) || self.may_propose(key)).then_some(())?;
         missed_clients(&self.node.configs(), entry, self.may_read(key))
     }
+}
+
+/// What keeps clients from using plain content as its author means it.
+pub fn of_content(entry: &ConfigEntry) -> impl Iterator<Item = &'static str> {
+    let findings = [
+        (
+            entry.content().starts_with(BYTE_ORDER_MARK),
+            "the content starts with a byte order mark, which Java reads as part of the first key; save it as UTF-8 without one",
+        ),
+        (
+            is_encrypted_name(entry.key().data_id()),
+            "Rollcall does not encrypt cipher-* entries; this content is stored as it is, without a data key",
+        ),
+    ];
+    let is_plain = entry.data_key().is_empty();
+    findings.into_iter().filter_map(move |(is_found, why)| (is_found && is_plain).then_some(why))
 }
 
 /// No further check begins after `time_max`.
@@ -89,13 +108,14 @@ fn gray_clients(store: &ConfigStore, key: &ConfigKey, md5: Option<&str>) -> Opti
 /// Logs the warnings about a command of a Nacos client, whose response has no room for them. The
 /// syntax is not checked while that of an earlier command is, so a client never waits.
 pub(super) fn log(store: &ConfigStore, command: &ConfigCommand) {
-    let removal = match command {
-        ConfigCommand::Remove { key } => gray_clients(store, key, None),
-        _ => None,
-    };
     let entries = command.entries();
-    for why in entries.iter().filter_map(|it| missed_clients(store, it, true)).chain(removal) {
+    for why in entries.iter().filter_map(|it| missed_clients(store, it, true)) {
         tracing::warn!(target: "rollcall::control", why, "config change misses some clients");
+    }
+    for entry in entries {
+        for why in of_content(entry) {
+            tracing::warn!(target: "rollcall::control", %entry, why, "clients may misread a config entry");
+        }
     }
     let mut checked: Vec<_> = entries.iter().filter(|it| syntax::has_check(it)).cloned().collect();
     let permit = CLIENT_CHECK.with(LargeResponsePermit::take);

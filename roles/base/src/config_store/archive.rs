@@ -33,6 +33,7 @@ pub use error::ArchiveError;
 pub(super) use files::{FileSet, FolderFiles, ZippedFiles};
 pub use memory::directory_memory_bytes;
 pub use paths::renamed_count;
+pub(super) use paths::{ignored_remark, other_than_config};
 pub use writer::{ExportFormat, write};
 
 /// A metadata file may have this size in any archive, and more in one with many files.
@@ -48,7 +49,7 @@ const DUMP_ADVICE: &str = "to import a SQL dump, unpack the zip file and choose 
 /// The content of an export.
 #[derive(Default)]
 pub struct Export {
-    /// The entries, with 0 as their times.
+    /// The entries, with 0 as their times. An attribute that the files do not name is empty, also the type.
     pub entries: Vec<ConfigEntry>,
     /// The namespaces to create, by id. Only a SQL dump has any.
     pub namespaces: Vec<(String, NamespaceInfo)>,
@@ -84,6 +85,8 @@ pub(super) struct ReadOptions<'a> {
     pub(super) namespace: &'a str,
     pub(super) grouping: Grouping<'a>,
     pub(super) unlisted: UnlistedFiles,
+    /// Whether Nacos has named the zip file. Its older format does not list the entries, so any file is one.
+    pub(super) is_from_nacos: bool,
 }
 
 /// The bytes of an archive. It is passed as a trait object, so that the zip reader is compiled once.
@@ -114,7 +117,8 @@ fn read_source(
     unlisted: UnlistedFiles,
     reserve: &mut dyn FnMut(usize) -> bool,
 ) -> Result<Export, ArchiveError> {
-    let options = ReadOptions { namespace, grouping: Grouping::Folders, unlisted };
+    let options =
+        ReadOptions { namespace, grouping: Grouping::Folders, unlisted, is_from_nacos: false };
     read_files(&mut ZippedFiles::new(source)?, options, reserve)
 }
 
@@ -169,29 +173,50 @@ impl ExportReader<'_, '_> {
         }
         let is_in_root = |file: &&ArchivedFile| file.path.len() == 1;
         let (in_root, entries): (Vec<_>, Vec<_>) = layout.files.iter().partition(is_in_root);
+        for file in layout.outside.iter().filter(|file| !file.is_in_hidden_folder()) {
+            self.warn(&file.name(), "ignored, because it is outside the export")?;
+        }
+        for file in in_root.iter().filter(|file| Some(file.index) != top_metadata) {
+            match file.name().as_str() {
+                name @ (YAML_METADATA | APP_METADATA) => self.read_metadata(file.index, name)?,
+                name => self.warn(name, &remark_outside_groups(name))?,
+            }
+        }
+        let entries = self.without_other_files(entries)?;
         if matches!(self.options.grouping, Grouping::FoldersWithWarning)
             && entries.is_empty()
-            && let Some(dump) = in_root.iter().find(|file| has_extension(&file.path[0], "sql"))
+            && let Some(dump) = layout.files.iter().find(|file| has_extension(&file.name(), "sql"))
         {
             return Err(format!("it holds {:.NAME_CHARS_MAX$}; {DUMP_ADVICE}", dump.name()).into());
         }
         self.check_groups(&entries, !in_root.is_empty())?;
-        for file in &layout.outside {
-            self.warn(&file.name(), "ignored, because it is outside the export")?;
-        }
-        for file in in_root.into_iter().filter(|file| Some(file.index) != top_metadata) {
-            match file.name().as_str() {
-                name @ (YAML_METADATA | APP_METADATA) => self.read_metadata(file.index, name)?,
-                name if has_extension(name, "sql") => {
-                    self.warn(
-                        name,
-                        "ignored, because it is a SQL script; import that file by itself",
-                    )?;
-                }
-                name => self.warn(name, "ignored, because it is not in the folder of a group")?,
+        Ok(self.read_entries(&entries)?)
+    }
+
+    /// Leaves out the files that are no entries, and names them. Every layout has this one rule.
+    fn without_other_files<'f>(
+        &mut self,
+        files: Vec<&'f ArchivedFile>,
+    ) -> Result<Vec<&'f ArchivedFile>, String> {
+        let mut entries = Vec::new();
+        for file in files {
+            match file.path.last().and_then(|name| other_than_config(name)) {
+                _ if self.is_known_entry(file) => entries.push(file),
+                _ if file.is_in_hidden_folder() => {}
+                Some(kind) => self.warn(&file.name(), &ignored_remark(kind))?,
+                None => entries.push(file),
             }
         }
-        Ok(self.read_entries(&entries)?)
+        Ok(entries)
+    }
+
+    /// Whether an export shows that a file is an entry, whatever its name.
+    fn is_known_entry(&self, file: &ArchivedFile) -> bool {
+        let [group, data_id] = file.path.as_slice() else { return false };
+        file.is_entry
+            || self.metadata.lists(group, data_id)
+            || self.metadata.apps.get(group, data_id).is_some()
+            || self.options.is_from_nacos && !self.metadata.has_item_list
     }
 
     /// The folders of a project are rarely groups, and clients would not find such entries.
@@ -227,18 +252,7 @@ impl ExportReader<'_, '_> {
             );
             self.warn(other, &what)?;
         }
-        let mut entries = Vec::new();
-        for file in files.iter().filter(|file| !file.is_in_hidden_folder()) {
-            match file.path.last().and_then(|name| paths::other_than_config(name)) {
-                Some(what) => {
-                    let what = format!(
-                        "ignored, because it is {what}; to import it, name the file itself"
-                    );
-                    self.warn(&file.name(), &what)?;
-                }
-                None => entries.push(file),
-            }
-        }
+        let entries = self.without_other_files(files.iter().collect())?;
         self.read_entries(&entries)
     }
 
@@ -311,21 +325,7 @@ impl ExportReader<'_, '_> {
         }
         let key =
             ConfigKey::new(self.options.namespace, group, data_id).map_err(|it| it.to_string())?;
-        let content = self.content(file.index);
-        // Without metadata, the folder may be one that a dump was zipped with.
-        if matches!(self.options.grouping, Grouping::FoldersWithWarning)
-            && !paths::is_usual_group(group)
-            && has_extension(data_id, "sql")
-        {
-            match &content {
-                Err(why) => return Err(format!("{why}; {DUMP_ADVICE}")),
-                Ok(text) if is_nacos_dump(text) => {
-                    return Err(format!("it is SQL for the database of Nacos; {DUMP_ADVICE}"));
-                }
-                Ok(_) => {}
-            }
-        }
-        let content = content?;
+        let content = self.content(file.index)?;
         let imported = ImportedAttributes {
             kind: attributes.kind.as_deref(),
             app: attributes.app.as_deref(),
@@ -335,7 +335,7 @@ impl ExportReader<'_, '_> {
         };
         let entry = imported.entry(key, content.into())?;
         if is_unlisted {
-            let what = format!("{YAML_METADATA} does not list it, so it has default attributes");
+            let what = format!("{YAML_METADATA} does not list it, so only its content is imported");
             self.warn(&file.name(), &what)?;
         }
         for field in attributes.dropped {
@@ -378,13 +378,9 @@ impl ExportReader<'_, '_> {
     }
 }
 
-/// Whether SQL text creates or fills the table of config entries. An entry may have any other SQL as its content.
-fn is_nacos_dump(text: &str) -> bool {
-    let has_word = |word: &str| {
-        let mut words = text.split(|it: char| !it.is_alphanumeric() && it != '_');
-        words.any(|it| it.eq_ignore_ascii_case(word))
-    };
-    has_word("config_info") && ["insert", "replace", "create"].into_iter().any(has_word)
+fn remark_outside_groups(name: &str) -> String {
+    let elsewhere = || "ignored, because it is not in the folder of a group".to_owned();
+    other_than_config(name).map_or_else(elsewhere, ignored_remark)
 }
 
 #[cfg(test)]

@@ -73,8 +73,11 @@ impl<'a> BundleReader<'a> {
     pub fn add_path(&mut self, path: &Path) -> Result<(), String> {
         let name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy();
         if path.is_dir() {
-            let part = self
-                .read_files(&mut FolderFiles::list(path)?, grouping(&name, Grouping::ExportOnly))?;
+            let part = self.read_files(
+                &mut FolderFiles::list(path)?,
+                grouping(&name, Grouping::ExportOnly),
+                false,
+            )?;
             return self.merge(&name, part);
         }
         let file = File::open(path).map_err(|error| error.to_string())?;
@@ -93,6 +96,7 @@ impl<'a> BundleReader<'a> {
             let part = self.read_files(
                 &mut ZippedFiles::new(source)?,
                 grouping(name, Grouping::FoldersWithWarning),
+                name.starts_with(EXPORT_PREFIX) && self.target.group.is_none(),
             )?;
             return self.merge(name, part);
         }
@@ -116,6 +120,20 @@ impl<'a> BundleReader<'a> {
         self.merge(name, part)
     }
 
+    /// Like [`Self::add_file`], for one of several files that were selected together, as all files of a folder are.
+    pub fn add_selected(&mut self, name: &str, source: &mut dyn Source) -> Result<(), String> {
+        let is_container = has_extension(name, "zip") || has_extension(name, "sql");
+        match archive::other_than_config(name) {
+            Some(kind) if !is_container || name.starts_with('.') => {
+                self.bundle
+                    .warnings
+                    .push(format!("{name:.512}: {}", archive::ignored_remark(kind)));
+                Ok(())
+            }
+            _ => self.add_file(name, source),
+        }
+    }
+
     /// Whether a zip file was added.
     pub fn has_zip_file(&self) -> bool {
         self.has_zip_file
@@ -136,11 +154,13 @@ impl<'a> BundleReader<'a> {
         &mut self,
         files: &mut dyn FileSet,
         without_group: Grouping<'a>,
+        is_from_nacos: bool,
     ) -> Result<Export, String> {
         let options = ReadOptions {
             namespace: self.target.namespace.unwrap_or_default(),
             grouping: self.target.group.map_or(without_group, Grouping::Single),
             unlisted: UnlistedFiles::Import,
+            is_from_nacos,
         };
         archive::read_files(files, options, self.reserve).map_err(|error| error.why)
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rollcall_meta_core::config_store::{ConfigAttributes, ConfigEntry, ConfigKey};
 
-use super::kind::{inferred_kind, known_kind};
+use super::kind::known_kind;
 
 /// The attributes that the source of an entry gives.
 #[derive(Default)]
@@ -17,13 +17,12 @@ pub(super) struct ImportedAttributes<'a> {
 }
 
 impl ImportedAttributes<'_> {
-    /// The entry, with 0 as its times, or why the store cannot take it.
+    /// The entry, with 0 as its times, or why the store cannot take it. An attribute that is not given is empty.
     pub(super) fn entry(&self, key: ConfigKey, content: Arc<str>) -> Result<ConfigEntry, String> {
         if content.trim_ascii().is_empty() {
             return Err("the content is empty, which Nacos clients treat as a missing entry".into());
         }
-        let kind =
-            self.kind.map_or(inferred_kind(key.data_id()), |it| known_kind(it).unwrap_or(it));
+        let kind = self.kind.map_or("", |it| known_kind(it).unwrap_or(it));
         let attributes = ConfigAttributes {
             kind: kind.into(),
             app: self.app.unwrap_or_default().into(),

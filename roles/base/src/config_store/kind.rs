@@ -1,5 +1,7 @@
 //! The types of config entries, as people and file names spell them.
 
+use rollcall_meta_core::config_store::ConfigEntry;
+
 /// Nacos's types, each with its other file extension.
 pub const KINDS: [(&str, &str); 7] = [
     ("text", "txt"),
@@ -23,6 +25,15 @@ pub fn known_kind(text: &str) -> Result<&'static str, String> {
 pub fn inferred_kind(data_id: &str) -> &'static str {
     let (_, extension) = data_id.rsplit_once('.').unwrap_or_default();
     known_kind(extension).unwrap_or(KINDS[0].0)
+}
+
+/// Gives an entry without a type the one that its dataId implies.
+pub fn with_implied_kind(entry: ConfigEntry) -> ConfigEntry {
+    if !entry.kind().is_empty() {
+        return entry;
+    }
+    let kind = inferred_kind(entry.key().data_id());
+    entry.with_kind(kind).expect("the known types are short")
 }
 
 /// Whether the name of a file has this extension, in any case.

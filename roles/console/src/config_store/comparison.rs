@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use maud::{Markup, html};
 use rollcall_admin::config_store::drafts::side_effects;
-use rollcall_admin::config_store::record;
+
+use rollcall_admin::config_store::warnings::of_content;
 use rollcall_admin::operations::config_checks::syntax;
 use rollcall_core::config_store::size_warning;
 use rollcall_meta_core::config_store::{ConfigEntry, GrayRule};
@@ -101,15 +102,10 @@ fn render(
     target: LineTarget,
     is_draft: bool,
 ) -> Comparison {
-    let is_plain = |it: &ConfigEntry| {
-        record::is_encrypted_name(it.key().data_id()) && it.data_key().is_empty()
-    };
     let syntax = new.and_then(|it| syntax_notice(it, target));
     let too_large = new.and_then(|it| size_warning(it.content()));
     let mut warnings = Vec::from_iter(too_large.map(warning_notice));
-    if new.is_some_and(is_plain) {
-        warnings.push(html! { p.notice role="alert" { (text("diff.unencrypted")) } });
-    }
+    warnings.extend(new.into_iter().flat_map(of_content).map(warning_notice));
     if let Some(new) = new.filter(|_| is_draft) {
         warnings.extend(side_effects::warnings(old, new).iter().map(warning_notice));
     }

@@ -110,7 +110,10 @@ fn read(
     let mut reader =
         BundleReader::new(ImportTarget { namespace, group }, &mut reserve).with_work(work);
     let added = files.iter().try_for_each(|&(name, bytes)| {
-        let added = reader.add_file(name, &mut Cursor::new(bytes));
+        let added = match files.len() {
+            1 => reader.add_file(name, &mut Cursor::new(bytes)),
+            _ => reader.add_selected(name, &mut Cursor::new(bytes)),
+        };
         added.map_err(|why| invalid(format!("cannot import {name:.256}: {why}")))
     });
     let export = reader.finish();

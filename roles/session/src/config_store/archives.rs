@@ -89,10 +89,8 @@ impl ClientConfigs {
         self.guard.borrow().check_any_config(&grant, permission)?;
         let client = self.client(caller);
         let _permit = self.archives.acquire(caller.peer.ip()).await?;
-        // An entry that only this node still has must not be reported as existing.
-        if upload.policy != ImportAction::Overwrite {
-            self.control.catch_up(caller.peer.ip()).await?;
-        }
+        // The entries are compared with those of this node.
+        self.control.catch_up(caller.peer.ip()).await?;
         let (policy, guard) = (upload.policy, self.guard.borrow().clone());
         let mut memory = ImportMemory::new(Arc::clone(&self.transfer_memory));
         let unpacked = off_core(move || {

@@ -2,13 +2,14 @@
 //! and wakes its long polls.
 
 use std::cell::{Cell, Ref, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
+use rollcall_base::messages::control::FindNeverStored;
 use rollcall_cluster::stats::Stats;
 use rollcall_core::access::Caller;
 use rollcall_core::config_store::{ConfigListeners, ListenKey, ListenRequest, ListenerId};
@@ -141,24 +142,29 @@ pub(crate) struct ConfigPoll {
     configs: Rc<ClientConfigs>,
     number: u64,
     woken: oneshot::Receiver<()>,
-    /// The address of a client that may have newer content than this node.
-    unverified: Option<IpAddr>,
+    client: IpAddr,
+    /// Whether the client may have newer content than this node.
+    is_unverified: bool,
 }
 
 impl ConfigPoll {
     /// Returns the entries that have changed, as soon as there is one, or none after `timeout`.
     /// Fails if the node asks its clients to move, or the client has lost its permission.
     pub(crate) async fn changes(mut self, timeout: Duration) -> Result<Vec<ConfigName>, Refusal> {
-        if rt::timeout(timeout, &mut self.woken).await.is_some()
-            && let Some(client) = self.unverified
-        {
+        if rt::timeout(timeout, &mut self.woken).await.is_some() && self.is_unverified {
             self.configs.gateway.refuse_if_moving()?;
-            self.configs.control.catch_up(client).await?;
+            self.configs.control.catch_up(self.client).await?;
         }
         let driver = &self.configs.listeners;
         let (id, now) = (ListenerId::Poll(self.number), CoreClock::monotonic());
         let due = iter::from_fn(|| driver.table.borrow_mut().next_notification(id, now));
-        let changed: Vec<_> = due.map(|it| it.key.name()).collect();
+        let due: Vec<_> = due.map(|it| it.key).collect();
+        // The end of a lag and a granted permission also wake the listens of entries that have never existed.
+        let unseen = due.iter().map(|it| &it.key).filter(|it| !driver.table().was_stored(it));
+        let unseen = unseen.cloned().collect();
+        let never_stored = self.configs.never_stored(self.client, unseen).await?;
+        let changed = due.iter().filter(|it| !never_stored.contains(&it.key));
+        let changed: Vec<_> = changed.map(ListenKey::name).collect();
         if changed.is_empty() {
             self.configs.gateway.refuse_if_moving()?;
             if self.configs.current().is_used() {
@@ -194,16 +200,38 @@ impl ClientConfigs {
         }
         let needs_barrier =
             || self.listeners.table.borrow().needs_barrier(id.map(ListenerId::Stream), &request);
-        if !self.gateway.table().homes().is_cluster() || !needs_barrier() {
-            return Ok(request);
-        }
+        let is_cluster = self.gateway.table().homes().is_cluster();
+        let passes_barrier = is_cluster && needs_barrier();
         // A node that has meanwhile noticed that it is behind reports no change.
-        if let Err(refusal) = self.control.catch_up(caller.peer.ip()).await
+        if passes_barrier
+            && let Err(refusal) = self.control.catch_up(caller.peer.ip()).await
             && needs_barrier()
         {
             return Err(refusal);
         }
-        self.listen_request(caller, client, listened)
+        let unexplained = match self.listeners.table() {
+            table if table.may_be_behind() => BTreeSet::new(),
+            table => table.unexplained(&request),
+        };
+        if !passes_barrier && unexplained.is_empty() {
+            return Ok(request);
+        }
+        let never_stored = self.never_stored(caller.peer.ip(), unexplained).await?;
+        let mut request = self.listen_request(caller, client, listened)?;
+        request.ignore_absence(&never_stored);
+        Ok(request)
+    }
+
+    /// Those of the `keys` for which the store is known to have never had an entry.
+    async fn never_stored(
+        &self,
+        client: IpAddr,
+        keys: BTreeSet<ConfigKey>,
+    ) -> Result<BTreeSet<ConfigKey>, Refusal> {
+        if keys.is_empty() || self.current().is_pristine() {
+            return Ok(keys);
+        }
+        self.control.read(client, FindNeverStored(keys)).await?
     }
 
     fn listen_request(
@@ -278,7 +306,8 @@ impl ClientConfigs {
             configs: Rc::clone(self),
             number,
             woken,
-            unverified: (!request.changed().is_empty()).then_some(client),
+            client,
+            is_unverified: !request.changed().is_empty(),
         })
     }
 

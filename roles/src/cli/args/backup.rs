@@ -18,6 +18,9 @@ pub struct BackupArgs {
     /// Omit the config entries
     #[arg(long)]
     pub without_configs: bool,
+    /// Succeed even if you may not read all config entries or passwords, or if the entries of FILE would be lost
+    #[arg(long)]
+    pub allow_partial: bool,
     /// Succeed even if the node has no Raft leader and may lack recent changes
     #[arg(long)]
     pub allow_stale: bool,

@@ -152,7 +152,7 @@ pub struct ImportArgs {
     /// What to do if an entry exists and differs
     #[arg(long, value_name = "POLICY", default_value = "abort", ignore_case = true)]
     pub on_conflict: OnConflict,
-    /// Import the other entries if some cannot be imported
+    /// Import the other entries if some cannot be imported, or if a SQL dump has no end
     #[arg(long)]
     pub skip_invalid: bool,
     /// Make the namespace, or only --group, equal to the folder: also update and delete entries, unless someone has edited them
@@ -181,6 +181,9 @@ pub struct ConfigExportArgs {
     /// Export only this group [default: all]
     #[arg(long)]
     pub group: Option<String>,
+    /// Succeed even if you may not read some entries, or the node may lack recent changes
+    #[arg(long)]
+    pub allow_partial: bool,
     /// The node to contact
     #[command(flatten)]
     pub admin: AdminArgs,

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 /// The section of the stored values, which every backup has.
 pub(super) const VALUES: &str = "values";
 /// The section of the config entries.
-const CONFIGS: &str = "configs";
+pub(super) const CONFIGS: &str = "configs";
 /// The list of the sections that the backup's author could not read.
 pub(super) const OMITTED: &str = "omitted";
 

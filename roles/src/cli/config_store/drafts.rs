@@ -147,7 +147,7 @@ fn propose(client: &CommandClient, args: &ProposeArgs) -> Result<Output, Error> 
     let key = args.entry.key()?;
     let fields =
         json!({"note": args.note, "baseMd5": args.base_md5, "ifRevision": args.if_revision});
-    let body = content_request(&key, &args.value, fields, "a draft cannot delete an entry")?;
+    let body = content_request(&args.value, fields, "a draft cannot delete an entry")?;
     let response = request(client, "POST", &format!("{DRAFT}/propose"), &key, &body)?;
     let DraftProposal { revision, warnings } = client.data(client.confirmed(&response)?)?;
     warnings.iter().for_each(|it| warn(it));

@@ -43,6 +43,10 @@ pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Out
         let why = format!("there is no entry to export{scope}{near}");
         return Err(StatusError::Refused(why).into());
     }
+    if (export.unreadable > 0 || export.stale) && !args.allow_partial {
+        let why = "nothing was exported, because the file could lack entries; to accept that, use --allow-partial";
+        return Err(StatusError::Refused(why.to_owned()).into());
+    }
     output_file::replace_with(&args.file, Readers::Owner, |sink| {
         archive::write(sink, &entries, ExportFormat::V2)
     })

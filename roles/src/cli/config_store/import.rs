@@ -20,7 +20,7 @@ use crate::cli::error::Error;
 use crate::cli::table::table;
 
 pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, Error> {
-    let (bundle, is_single_export) = read(client, args)?;
+    let (mut bundle, is_single_export) = read(client, args)?;
     let records: Vec<_> = bundle.entries.iter().map(record_of).collect();
     // With `--prune`, the ledger decides which of the entries that differ are conflicts.
     let checked = if args.prune { OnConflict::Overwrite } else { args.on_conflict };
@@ -33,6 +33,7 @@ pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, E
     }
     if args.prune {
         plan.warnings.iter().filter(|_| args.dry_run).for_each(|it| warn(it));
+        super::kept::complete(client, &mut bundle.entries)?;
         return super::sync::import(client, args, bundle).map(|()| Output::default());
     }
     let created = create_namespaces(client, &bundle, args.dry_run)?;
@@ -63,7 +64,8 @@ pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, E
 }
 
 fn record_of(entry: &ConfigEntry) -> ConfigRecord {
-    ConfigRecord { created_ms: None, modified_ms: None, ..ConfigRecord::of(entry) }
+    let kind = Some(entry.kind().to_owned()).filter(|it| !it.is_empty());
+    ConfigRecord { kind, created_ms: None, modified_ms: None, ..ConfigRecord::of(entry) }
 }
 
 /// Asks the node which namespaces are the default one, and moves their entries there.

@@ -53,7 +53,11 @@ fn only_a_dump_without_its_end_is_reported_as_incomplete() {
 
     assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
     assert_eq!(operator.names(""), ["G/a"]);
-    operator.warns("config import INPUT", aborted.as_bytes(), "may be incomplete");
+    let other = aborted.replace("'a'", "'b'");
+    operator.fails("config import INPUT", other.as_bytes(), 64, &["has no end", "--skip-invalid"]);
+    assert_eq!(operator.names(""), ["G/a"]);
+    operator.warns("config import INPUT --skip-invalid", other.as_bytes(), "may be incomplete");
+    assert_eq!(operator.names(""), ["G/a", "G/b"]);
     let pages = [whole, aborted].map(|it| operator.preview_of("nacos.sql", it.as_bytes()));
     assert_eq!(pages.map(|it| it.contains("may be incomplete")), [false, true]);
 }
@@ -62,10 +66,7 @@ fn only_a_dump_without_its_end_is_reported_as_incomplete() {
 fn an_export_without_metadata_is_not_sent_to_the_default_group() {
     let node = start();
     let operator = Operator::of(&node).with(TOKEN);
-    let usual = zipped(&[
-        ("SHOP_GROUP/a.yml", b"a: 1"),
-        ("shop/query.sql", b"SELECT * FROM sys_config_info"),
-    ]);
+    let usual = zipped(&[("SHOP_GROUP/a.yml", b"a: 1"), ("shop/query", b"SELECT 1")]);
     let unusual = zipped(&[("shop/a.yml", b"a: 1")]);
     let directory = tempfile::tempdir().expect("a temporary directory");
     for name in ["x/PAY_GROUP", "y/pay", "nacos_config_export_1/pay"] {
@@ -83,7 +84,7 @@ fn an_export_without_metadata_is_not_sent_to_the_default_group() {
 
     let mut names = operator.names("");
     names.sort();
-    assert_eq!(names, ["PAY_GROUP/b", "SHOP_GROUP/a.yml", "pay/b", "shop/query.sql"]);
+    assert_eq!(names, ["PAY_GROUP/b", "SHOP_GROUP/a.yml", "pay/b", "shop/query"]);
     operator.fails(&import("y"), b"", 64, &["for an export, import the zip file", "--group NAME"]);
     operator.warns("config import INPUT --dry-run", &unusual, "which is right for an export");
     operator.warns("config import INPUT --dry-run --group G", &usual, "omit --group");

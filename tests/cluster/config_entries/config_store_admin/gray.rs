@@ -183,8 +183,11 @@ fn every_path_parses_addresses_warns_and_protects_a_restored_fix() {
     operator.warns("config rollback a.json 2", b"", MISSED);
 
     assert_eq!(http::request(node.nacos(), "DELETE", &path, None).status, 200);
+    assert_eq!(operator.names(""), [""; 0]);
+    assert_eq!(admin("10.0.0.3"), 200);
     assert!(operator.succeeds("config list", b"").contains("beta; no ordinary content"));
-    operator.fails("config gray promote a.json", b"", 1, &["has been deleted"]);
+    operator.succeeds("config set a.json 4", b"");
+    operator.fails("config gray promote a.json", b"", 1, &["has changed"]);
 }
 
 #[test]

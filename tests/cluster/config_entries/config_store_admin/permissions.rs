@@ -48,10 +48,11 @@ fn assert_hidden(node: &Rollcall, headers: &str, md5: &str) {
     }
 }
 
-/// Asserts that a backup by `author` succeeds without the entries, and that this is reported when
+/// Asserts that a backup by `author` omits the entries only on request, and that this is reported when
 /// it is taken and when it is restored.
 fn assert_backup_warns(author: Operator<'_>, admin: Operator<'_>) {
-    let taken = author.run("backup", b"");
+    author.fails("backup", b"", 1, &["lacks the config entries", "--allow-partial"]);
+    let taken = author.run("backup --allow-partial", b"");
     let restored = admin.run("restore INPUT", &taken.stdout);
     for output in [&taken, &restored] {
         let stderr = String::from_utf8_lossy(&output.stderr);

@@ -126,7 +126,7 @@ fn reads_listens_and_long_polls_choose_the_same_version_also_after_a_restart() {
 }
 
 #[test]
-fn a_change_of_the_attributes_and_a_removal_leave_the_beta_alone() {
+fn a_change_of_the_attributes_leaves_the_beta_alone_and_a_removal_ends_it() {
     const METADATA: &str = "/nacos/v3/admin/cs/config/metadata";
     let api = Api::start(Options::cores(1));
     api.send("POST", V1, "a", "", "content=ordinary&type=yaml&config_tags=x");
@@ -137,10 +137,29 @@ fn a_change_of_the_attributes_and_a_removal_leave_the_beta_alone() {
     let fields = ["content", "type", "desc", "configTags"].map(|name| &entry[name]);
     assert_eq!(fields, ["ordinary", "yaml", "prices", "x"]);
 
+    assert_eq!(api.send("GET", V1, "a", "", "beta=true").json()["data"]["content"], "beta");
     assert_eq!(api.send("DELETE", V1, "a", "", "beta=false").body, "true");
     assert_eq!(api.send("GET", V1, "a", "", "").status, 404);
     assert_eq!(api.send("PUT", METADATA, "a", "", "desc=prices").status, 404);
-    assert_eq!(api.send("GET", V1, "a", "", "beta=true").json()["data"]["content"], "beta");
+    assert_has_no_beta(&api);
+    assert_eq!(api.send("GET", V1, "a", "X-Real-IP: 10.0.0.1\r\n", "").status, 404);
+}
+
+#[test]
+fn a_promotion_with_the_addresses_as_a_parameter_is_refused() {
+    let api = Api::start(Options::cores(1));
+    let publish = |form| api.send("POST", V1, "a", "", form);
+    let read = |ip| api.send("GET", V1, "a", &format!("X-Real-IP: {ip}\r\n"), "").body;
+    publish("content=old");
+    assert_eq!(publish("content=new&betaIps=10.0.0.1").body, "true");
+
+    for form in ["content=new&betaIps=10.0.0.1", "content=newer&betaIps=10.0.0.1"] {
+        let refused = publish(form);
+        assert!(refused.status == 400 && refused.body.contains("omit it"), "{refused:?}");
+    }
+
+    assert_eq!(publish("content=new&betaIps=10.0.0.1,10.0.0.2").body, "true");
+    assert_eq!(["10.0.0.1", "10.0.0.2", "10.0.0.3"].map(read), ["new", "new", "old"]);
 }
 
 #[test]

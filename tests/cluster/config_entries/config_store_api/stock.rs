@@ -30,8 +30,8 @@ fn labels_and_data_keys_are_stored_and_only_the_application_and_labels_outlast_a
         assert_eq!(page.json()["totalCount"], count, "{labels}");
     }
     for (form, expected) in [
-        ("content=2", json!(["shop", "x,y", null, "text", ""])),
-        ("content=2&appName=&config_tags=", json!(["", null, null, "text", ""])),
+        ("content=2", json!(["shop", "x,y", "d", "yaml", ""])),
+        ("content=2&appName=&config_tags=&desc=", json!(["", null, null, "yaml", ""])),
     ] {
         api.send("POST", V1, "cipher-a", "", form);
 

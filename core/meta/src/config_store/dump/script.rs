@@ -67,6 +67,7 @@ impl<'a> Script<'a> {
             configs: configs.collect(),
             tenants: tenants.collect(),
             warnings: self.warnings,
+            lacks_end: self.lexer.markers.first_line().is_some(),
         })
     }
 

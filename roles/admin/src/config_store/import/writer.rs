@@ -14,7 +14,7 @@ use rollcall_meta_core::config_store::{
     in_batches,
 };
 
-use super::{CheckedImport, Consent, conflict};
+use super::{CheckedImport, Consent, completed, conflict};
 use crate::config_store::ConfigEditor;
 use crate::config_store::editor::WriteError;
 use crate::operations::settings;
@@ -97,6 +97,8 @@ impl<'a> ImportWriter<'a> {
                 remaining.push(PlannedWrite { index, seen });
                 continue;
             }
+            self.import.complete(rights, index, &store);
+            let entry = &self.import.entries[index];
             let action = self.import.decide(rights, current, entry);
             match action {
                 Unchanged | Skip => {}
@@ -136,13 +138,14 @@ impl<'a> ImportWriter<'a> {
     }
 
     fn write(&mut self, planned: &PlannedWrite, is_last_attempt: bool) -> ConfigWrite {
-        let entry = Arc::clone(&self.import.entries[planned.index]);
+        let omitted = self.import.omitted[planned.index];
+        let entry =
+            completed(&self.import.entries[planned.index], omitted, &self.editor.node.configs());
         let mut expected = ConfigCondition::still(planned.seen.as_deref());
-        let (mut kept, mut seen) = (KeptAttributes::default(), None);
+        let (mut kept, mut seen) = (KeptAttributes { data_key: false, ..omitted }, None);
         match &planned.seen {
             _ if self.import.consent == Consent::Nacos && self.import.on_conflict == Overwrite => {
                 expected = ConfigCondition::Any;
-                (kept.app, kept.tags) = (entry.app().is_empty(), entry.tags().is_empty());
             }
             // The policy allows replacing any content, and a busy entry must not fail the import.
             Some(_) if is_last_attempt && self.import.consent == Consent::Policy => {

@@ -2,7 +2,8 @@
 //!
 //! A line of Nacos is `GROUP.name~extension.app=APPLICATION`. Several entries can have the same key,
 //! and the value cannot escape a separator. Where that would change an application, the export has a
-//! further line `GROUP/DATA_ID.app='APPLICATION'` with percent escapes, which Nacos ignores.
+//! further line `GROUP/DATA_ID.app='APPLICATION'` with percent escapes, which Nacos ignores. That line also
+//! marks an entry whose name an import would skip.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use rollcall_protocol::http::parameters::decode_segment;
 
 use super::error::ArchiveError;
 use super::memory::{ReaderMemory, check_count};
-use super::paths::hash_of;
+use super::paths::{hash_of, other_than_config};
 
 /// Longer than any line with valid names.
 const LINE_BYTES_MAX: usize = 16 << 10;
@@ -74,7 +75,8 @@ pub(super) fn lines<'a>(entries: &'a [&'a ConfigEntry]) -> impl Iterator<Item = 
         let (key, app) = (key_of(entry), entry.app());
         let is_found = found.get(&hash_of(&key)).copied().unwrap_or_default() == app;
         let nacos = has_line(app).then(|| format!("{key}.app={app}\r\n"));
-        nacos.into_iter().chain((!is_found).then(|| exact_line(entry)))
+        let looks_foreign = other_than_config(entry.key().data_id()).is_some();
+        nacos.into_iter().chain((!is_found || looks_foreign).then(|| exact_line(entry)))
     })
 }
 

@@ -13,7 +13,7 @@ pub(super) struct ArchivedFile {
     /// Its folders and its name. Never empty.
     pub(super) path: Vec<String>,
     /// Whether it is known to be an entry, whatever else its name may mean.
-    is_entry: bool,
+    pub(super) is_entry: bool,
 }
 
 /// The files of an export.
@@ -53,7 +53,7 @@ impl ArchivedFile {
     }
 
     pub(super) fn is_in_hidden_folder(&self) -> bool {
-        self.folder().iter().any(|it| it.starts_with('.') && it != "..")
+        !self.is_entry && self.folder().iter().any(|it| it.starts_with('.') && it != "..")
     }
 
     pub(super) fn is_metadata(&self) -> bool {
@@ -97,11 +97,14 @@ fn root(files: &[ArchivedFile]) -> Result<&[String], String> {
             )),
         };
     }
-    let Some(deepest) = files.iter().max_by_key(|file| file.path.len()) else {
+    // A folder such as `.git` says nothing about the layout, unless everything is in one.
+    let has_visible = files.iter().any(|file| !file.is_in_hidden_folder());
+    let files = files.iter().filter(|file| !has_visible || !file.is_in_hidden_folder());
+    let Some(deepest) = files.clone().max_by_key(|file| file.path.len()) else {
         return Ok(&[]);
     };
     let mut root = &deepest.path[..deepest.path.len().saturating_sub(2)];
-    while !files.iter().all(|file| file.folder().starts_with(root)) {
+    while !files.clone().all(|file| file.folder().starts_with(root)) {
         root = &root[..root.len() - 1];
     }
     Ok(root)

@@ -9,7 +9,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use rollcall_meta_core::config_store::ConfigKey;
 
-use crate::config_store::kind::has_extension;
+use crate::config_store::kind::{has_extension, known_kind};
 
 /// The metadata of an export with types and descriptions.
 pub(super) const YAML_METADATA: &str = ".metadata.yml";
@@ -89,16 +89,34 @@ pub(super) fn is_usual_group(folder: &str) -> bool {
     folder.ends_with("_GROUP")
 }
 
-/// What a file in a project's folder is, unless it is a config entry.
-pub(super) fn other_than_config(name: &str) -> Option<&'static str> {
-    let is_readme = is_any_of(name, &["README", "README.txt"]);
+/// What a file among others is, unless it is a config entry.
+pub(crate) fn other_than_config(name: &str) -> Option<&'static str> {
+    let (stem, extension) = name.rsplit_once('.').unwrap_or((name, ""));
+    let is_notice = is_any_of(stem, &["README", "LICENSE", "CHANGELOG"])
+        && is_any_of(extension, &["", "txt", "rst", "adoc"]);
+    // A dataId such as `order.save` has no other extension.
+    let is_copy = is_any_of(extension, &["old", "save", "backup", "tmp"])
+        && stem.rsplit_once('.').is_some_and(|(_, it)| known_kind(it).is_ok());
+    let is_leftover = is_copy
+        || is_any_of(extension, &["bak", "orig", "rej", "swp", "swo"])
+        || name.ends_with('~')
+        || name.starts_with("~$")
+        || name.starts_with('#') && name.ends_with('#')
+        || name.ends_with("Zone.Identifier")
+        || is_system_file(name);
     let kinds = [
-        (name.starts_with('.'), "hidden"),
-        (is_readme || has_extension(name, "md"), "documentation"),
+        (name.starts_with('.'), "a hidden file"),
+        (is_leftover, "left by an editor or another program"),
+        (is_notice || has_extension(name, "md"), "a documentation file"),
         (has_extension(name, "sql"), "a SQL script"),
         (has_extension(name, "zip"), "a zip file"),
     ];
     kinds.into_iter().find_map(|(is_kind, kind)| is_kind.then_some(kind))
+}
+
+/// The remark about a file of such a kind.
+pub(crate) fn ignored_remark(kind: &str) -> String {
+    format!("ignored, because it is {kind}; to import it, choose only that file")
 }
 
 /// Stands in for a name in a table, to save memory.

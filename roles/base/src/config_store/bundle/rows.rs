@@ -16,7 +16,7 @@ pub(super) fn to_export(
     dump: NacosDump,
     target: Option<&str>,
 ) -> Result<Export, String> {
-    let NacosDump { configs, tenants, warnings } = dump;
+    let NacosDump { configs, tenants, warnings, lacks_end } = dump;
     let mut namespaces = configs.iter().map(|it| namespace(&it.key[0]));
     if let (Some(_), Some(first)) = (target, namespaces.next())
         && let Some(other) = namespaces.find(|it| *it != first)
@@ -26,8 +26,9 @@ pub(super) fn to_export(
         ));
     }
     let remark = |line: usize, what: &str| format!("{name:.128}: line {line}: {what}");
-    let warnings = warnings.iter().map(|it| remark(it.line, &it.why)).collect();
-    let mut export = Export { warnings, ..Export::default() };
+    let mut warnings = warnings.iter().map(|it| remark(it.line, &it.why));
+    let invalid = warnings.by_ref().take(usize::from(lacks_end)).collect();
+    let mut export = Export { invalid, warnings: warnings.collect(), ..Export::default() };
     // Nacos 3 serves the rows of `public`, and keeps copies without a tenant for Nacos 2.
     let has_tenant = |row: &&ConfigInfoRow| !text(&row.key[0]).is_empty();
     let mut taken = BTreeMap::new();

@@ -79,6 +79,7 @@ pub(super) fn name(request: &RoutedRequest<'_>) -> ConfigName {
 pub(super) fn publish(request: &RoutedRequest<'_>) -> ConfigPublish {
     let cas_md5 = request.http.head.headers.get("casMd5");
     let cas_md5 = cas_md5.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());
+    let (beta_header, beta_parameter) = (beta_header(request), text(request, "betaIps"));
     ConfigPublish {
         name: name(request),
         content: verbatim(request, "content"),
@@ -88,20 +89,20 @@ pub(super) fn publish(request: &RoutedRequest<'_>) -> ConfigPublish {
         description: text(request, "desc").to_owned(),
         tags: tags(request).unwrap_or_default().to_owned(),
         data_key: verbatim(request, "encryptedDataKey"),
-        beta_addresses: beta_addresses(request),
+        has_beta_parameter: beta_header.is_none() && !beta_parameter.is_empty(),
+        // Ignoring the parameter, as Nacos does, would publish to all clients.
+        beta_addresses: beta_header.unwrap_or_else(|| beta_parameter.to_owned()),
         gray_tag: text(request, "tag").to_owned(),
         omits_app: request.form.raw("appName").is_none(),
         omits_tags: tags(request).is_none(),
+        omits_description: request.form.raw("desc").is_none(),
     }
 }
 
-/// The addresses of a beta. Nacos reads only the header. A parameter is honored too, because ignoring
-/// it would publish to all clients.
-fn beta_addresses(request: &RoutedRequest<'_>) -> String {
+fn beta_header(request: &RoutedRequest<'_>) -> Option<String> {
     let header = request.http.head.headers.get("betaIps");
     let header = header.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());
-    let header = header.filter(|it| !it.trim().is_empty());
-    header.unwrap_or_else(|| text(request, "betaIps").to_owned())
+    header.filter(|it| !it.trim().is_empty())
 }
 
 /// What the rules of gray releases see of a request. All versions of an entry need the same permission,

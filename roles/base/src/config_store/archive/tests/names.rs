@@ -6,7 +6,7 @@ use rollcall_protocol::support::tables::Seed;
 use zip::ZipArchive;
 
 use super::*;
-use crate::config_store::kind::inferred_kind;
+use crate::config_store::kind::{inferred_kind, with_implied_kind};
 
 /// Names that a file system, a file manager, YAML or `.meta.yml` gives another meaning.
 const UNUSUAL: &str = ". .. ... a. .a .git .metadata.yml .meta.yml .META.yml __MACOSX .DS_Store ._x \
@@ -67,7 +67,11 @@ fn assert_round_trip(entries: &[ConfigEntry]) {
 
             let export = export.expect("an archive");
             assert_eq!((export.invalid, export.warnings), (vec![], vec![]), "{files:?}");
-            assert_eq!(export.entries, entries, "{files:?}");
+            assert_eq!(
+                Vec::from_iter(export.entries.into_iter().map(with_implied_kind)),
+                entries,
+                "{files:?}"
+            );
         }
     }
 }
@@ -126,7 +130,8 @@ fn ordinary_names_are_written_as_nacos_writes_them() {
         - appName: shop\n  dataId: a.b.yml\n  group: DEFAULT_GROUP\n  type: yaml\n\
         - appName: ''\n  dataId: com.a.B:1.0::provider\n  group: dubbo\n  type: text\n\
         - appName: ''\n  dataId: \".env\"\n  group: 商店\n  type: text\n";
-    let metadata = [(APP_METADATA, "DEFAULT_GROUP.a.b~yml.app=shop\r\n"), (YAML_METADATA, items)];
+    let apps = "DEFAULT_GROUP.a.b~yml.app=shop\r\n商店/.env.app=''\r\n";
+    let metadata = [(APP_METADATA, apps), (YAML_METADATA, items)];
 
     for (format, (name, text)) in FORMATS.into_iter().zip(metadata) {
         let files = files(&exported(&entries, format));
