@@ -38,7 +38,7 @@ pub const IMPORT_LOST_INSTANCES_MAX: usize = 10_000;
 pub const SYNC_PAGE_MARKS_MAX: usize = 256;
 /// Maximum number of entries that a sync deletes from one namespace without a confirmation.
 pub const SYNC_DELETES_MAX: usize = 10;
-/// A sync that follows its source counts the deletions of this period together.
+/// The syncs that follow a source count their deletions of this period together.
 pub const SYNC_DELETE_WINDOW: Duration = Duration::from_secs(600);
 /// It deletes only after no further deletion has appeared for this long, which is more than one round.
 pub const SYNC_DELETE_DELAY: Duration = Duration::from_millis(1_500);

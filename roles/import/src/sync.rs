@@ -4,6 +4,7 @@
 
 mod changes;
 mod comparison;
+mod deletions;
 mod guard;
 mod history;
 mod job;

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rollcall_core::limits;
+use rollcall_io::clock::Clock;
 use rollcall_meta_core::config_store::ConfigKey;
 
+use super::deletions::{DELETION_LEDGER_PREFIX, DeletionMark, SyncDeletions};
 use super::history::{lost_mark, was_restored};
-use super::job::SyncJob;
-use super::ledger::{LedgerPage, SyncLedger, SyncMark};
+use super::job::{BulkDeletes, SyncJob};
+use super::ledger::{LedgerMark, LedgerPage, SyncLedger, SyncMark};
 use super::listing::{LEDGER_GROUP, NamespaceListing};
 use super::plan::{ComparedEntry, SentChange};
 use super::source::CLUSTER_LEDGER_PREFIX;
@@ -21,7 +23,9 @@ pub(super) struct NamespaceComparison {
     pub(super) source: NamespaceListing,
     pub(super) target: NamespaceListing,
     marks: BTreeMap<ConfigKey, SyncMark>,
-    ledger: SyncLedger,
+    ledger: SyncLedger<SyncMark>,
+    /// Empty for a folder.
+    pub(super) deletions: SyncDeletions,
     /// For a folder, the entries that a sync has copied from another cluster.
     synced: BTreeSet<ConfigKey>,
     /// Whether a comparison has been completed and stored.
@@ -81,6 +85,30 @@ impl NamespaceComparison {
         self.update(job, sent, false)
     }
 
+    /// Stores that these entries are about to be deleted. It fails if another sync has stored deletions since
+    /// they were counted.
+    pub(super) fn announce_deletes(&mut self, job: &SyncJob, keys: &[ConfigKey]) -> Fallible {
+        if job.source.is_folder() {
+            return Ok(());
+        }
+        let is_by_follower = matches!(job.options.bulk_deletes, BulkDeletes::Skip);
+        let time_ms = Clock::now().wall_ms;
+        for key in keys {
+            let entry = self.entry(key);
+            let copy = SyncMark {
+                source_ms: entry.mark.map_or(0, |it| it.source_ms),
+                target: entry.target.map_or(0, |it| it.version()),
+            };
+            self.deletions.add(key, DeletionMark { copy, time_ms, is_by_follower });
+        }
+        save_pages(job, &self.id, DELETION_LEDGER_PREFIX, &mut self.deletions.ledger)
+    }
+
+    /// Whether the source has an entry that the target lacks.
+    pub(super) fn is_missing(&self, key: &ConfigKey) -> bool {
+        self.source.entries.contains_key(key) && !self.target.entries.contains_key(key)
+    }
+
     fn update(
         &mut self,
         job: &SyncJob,
@@ -93,6 +121,7 @@ impl NamespaceComparison {
             self.load_ledger(job)?;
             if lists_source {
                 self.source = job.source.list(&self.id)?;
+                self.forget_deletions();
             }
             self.update_marks(job, sent);
             if !self.has_started {
@@ -114,15 +143,30 @@ impl NamespaceComparison {
         Ok(())
     }
 
+    /// The deletion of an entry that is back in the source is needed until that entry is copied.
+    fn forget_deletions(&mut self) {
+        for key in self.deletions.expired(Clock::now().wall_ms) {
+            if !self.is_missing(&key) {
+                self.deletions.remove(&key);
+            }
+        }
+    }
+
     fn update_marks(&mut self, job: &SyncJob, sent: &BTreeMap<ConfigKey, SentChange>) {
         let inherits = job.source.is_folder() && !self.marks.keys().any(|it| job.source.covers(it));
         let changes = self.keys(job).into_iter().filter_map(|key| {
             let entry = self.entry(key);
             let mark = entry.next_mark(sent.get(key).copied());
             let mark = mark.or(entry.inherited_mark().filter(|_| inherits && sent.is_empty()));
+            // A sync that has deleted the copy may not have removed its mark.
+            let deleted = self.deletions.find(key).filter(|_| entry.target.is_none());
+            let mark = mark.filter(|it| deleted.is_none_or(|deleted| deleted.copy != *it));
             (mark != entry.mark).then(|| (key.clone(), mark))
         });
         for (key, mark) in Vec::from_iter(changes) {
+            if mark.is_some() {
+                self.deletions.remove(&key);
+            }
             self.set_mark(key, mark);
         }
     }
@@ -175,22 +219,36 @@ impl NamespaceComparison {
         load_pages(job, &self.id, &self.target, job.source.ledger_prefix(), &mut self.ledger)?;
         self.marks = self.ledger.marks();
         if job.source.is_folder() {
-            let mut other = SyncLedger::default();
+            let mut other = SyncLedger::<SyncMark>::default();
             load_pages(job, &self.id, &self.target, CLUSTER_LEDGER_PREFIX, &mut other)?;
             self.synced = other.marks().into_keys().collect();
+        } else {
+            let deleted = &mut self.deletions.ledger;
+            load_pages(job, &self.id, &self.target, DELETION_LEDGER_PREFIX, deleted)?;
+            self.deletions.on_loaded();
         }
         Ok(())
     }
 
     fn save_ledger(&mut self, job: &SyncJob) -> Fallible {
-        if job.options.dry_run {
-            return Ok(());
-        }
-        self.ledger.changed_pages().try_for_each(|(number, page)| {
-            TargetWriter(&job.target)
-                .save(&page_key(job.source.ledger_prefix(), &self.id, number)?, page)
-        })
+        save_pages(job, &self.id, job.source.ledger_prefix(), &mut self.ledger)?;
+        save_pages(job, &self.id, DELETION_LEDGER_PREFIX, &mut self.deletions.ledger)
     }
+}
+
+/// Stores the changed pages of `ledger` under this prefix.
+fn save_pages(
+    job: &SyncJob,
+    namespace: &str,
+    prefix: &str,
+    ledger: &mut SyncLedger<impl LedgerMark>,
+) -> Fallible {
+    if job.options.dry_run {
+        return Ok(());
+    }
+    ledger.changed_pages().try_for_each(|(number, page)| {
+        TargetWriter(&job.target).save(&page_key(prefix, namespace, number)?, page)
+    })
 }
 
 /// Makes `ledger` equal to the pages in `target` whose dataIds have this prefix.
@@ -199,7 +257,7 @@ fn load_pages(
     namespace: &str,
     target: &NamespaceListing,
     prefix: &str,
-    ledger: &mut SyncLedger,
+    ledger: &mut SyncLedger<impl LedgerMark>,
 ) -> Fallible {
     let stored = target
         .ledger_pages

@@ -1,6 +1,5 @@
 //! Tells a few deletions from a bulk delete, also if that is spread over many rounds.
 
-use std::collections::VecDeque;
 use std::time::Instant;
 
 use rollcall_core::limits;
@@ -24,8 +23,6 @@ pub(super) enum DeleteVerdict {
 /// Watches the deletions of a sync that follows its source.
 #[derive(Default)]
 pub(super) struct DeleteGuard {
-    /// The times of the recent deletions.
-    recent: VecDeque<Instant>,
     /// The number of pending deletions, and when it last changed.
     pending: Option<(usize, Instant)>,
     is_blocked: bool,
@@ -39,32 +36,34 @@ impl PendingDeletes {
 
 impl DeleteGuard {
     /// After a bulk delete, it allows nothing until no deletion is pending, or until [`Self::release`].
-    pub(super) fn check(&mut self, now: Instant, deletes: PendingDeletes) -> DeleteVerdict {
+    /// `recent` is the number of earlier deletions that count toward one.
+    pub(super) fn check(
+        &mut self,
+        now: Instant,
+        deletes: PendingDeletes,
+        recent: usize,
+    ) -> DeleteVerdict {
         if deletes.count == 0 {
             (self.pending, self.is_blocked) = (None, false);
             return DeleteVerdict::Allowed;
         }
-        self.recent.retain(|at| now.duration_since(*at) < limits::SYNC_DELETE_WINDOW);
-        let [count, copies] = [deletes.count, deletes.copies].map(|it| it + self.recent.len());
+        let [count, copies] = [deletes.count, deletes.copies].map(|it| it + recent);
         self.is_blocked |= PendingDeletes { count, copies }.is_bulk();
         let unchanged = self.pending.filter(|(count, _)| *count == deletes.count);
         let (_, since) = *self.pending.insert(unchanged.unwrap_or((deletes.count, now)));
         match now.duration_since(since) {
             _ if self.is_blocked => DeleteVerdict::Bulk,
             waited if waited < limits::SYNC_DELETE_DELAY => DeleteVerdict::Deferred,
-            _ => DeleteVerdict::Allowed,
+            _ => {
+                self.pending = None;
+                DeleteVerdict::Allowed
+            }
         }
     }
 
     /// Ends a bulk delete whose entries have been deleted or are back.
     pub(super) fn release(&mut self) {
         self.is_blocked = false;
-    }
-
-    pub(super) fn on_deleted(&mut self, now: Instant) {
-        // Bounded by `check`, which allows no deletion beyond a bulk delete.
-        self.recent.push_back(now);
-        self.pending = None;
     }
 }
 
@@ -92,7 +91,8 @@ mod tests {
     #[test]
     fn deletions_in_consecutive_rounds_are_all_held_back() {
         let (mut guard, start) = (DeleteGuard::default(), Instant::now());
-        let mut round = |count| guard.check(start + Duration::from_secs(count as u64), of(count));
+        let mut round =
+            |count| guard.check(start + Duration::from_secs(count as u64), of(count), 0);
 
         assert!((1..=MOST).all(|count| round(count) == Deferred));
         assert_eq!(round(MOST + 1), Bulk);
@@ -101,15 +101,13 @@ mod tests {
     #[test]
     fn slow_deletions_add_up_and_stay_blocked_until_none_is_pending() {
         let (mut guard, mut now) = (DeleteGuard::default(), Instant::now());
-        for _ in 0..MOST {
-            assert_eq!(guard.check(now, of(1)), Deferred);
+        for recent in 0..MOST {
+            assert_eq!(guard.check(now, of(1), recent), Deferred);
             now += limits::SYNC_DELETE_DELAY;
-            assert_eq!(guard.check(now, of(1)), Allowed);
-            guard.on_deleted(now);
+            assert_eq!(guard.check(now, of(1), recent), Allowed);
         }
 
-        assert_eq!(guard.check(now, of(1)), Bulk);
-        now += limits::SYNC_DELETE_WINDOW;
-        assert_eq!([1, 0, 1].map(|it| guard.check(now, of(it))), [Bulk, Allowed, Deferred]);
+        assert_eq!(guard.check(now, of(1), MOST), Bulk);
+        assert_eq!([1, 0, 1].map(|it| guard.check(now, of(it), 0)), [Bulk, Allowed, Deferred]);
     }
 }

@@ -17,7 +17,7 @@ use crate::Fallible;
 pub(super) struct EntryDeletion {
     /// That of the deleted content.
     pub(super) md5: String,
-    time_ms: u64,
+    pub(super) time_ms: u64,
 }
 
 /// Finds the deletions of some entries in one cluster.
@@ -32,9 +32,9 @@ impl EntryDeletion {
         Some(Self { md5: row.before.as_ref()?.md5.to_string(), time_ms: row.change.time_ms })
     }
 
-    /// Whether it has deleted this content, after `entry` was last changed.
+    /// Whether it came after `entry` was last changed.
     pub(super) fn follows(&self, entry: &EntryState) -> bool {
-        self.md5 == entry.md5 && self.time_ms >= entry.modified_ms
+        self.time_ms >= entry.modified_ms
     }
 }
 
@@ -67,7 +67,10 @@ impl<'a> DeletionSearch<'a> {
     }
 }
 
-fn last_deletion(store: &StoreClient, key: &ConfigKey) -> Fallible<Option<EntryDeletion>> {
+pub(super) fn last_deletion(
+    store: &StoreClient,
+    key: &ConfigKey,
+) -> Fallible<Option<EntryDeletion>> {
     let filter = format!("{}&deleted=true", key_query(key));
     let row = store.find_version(&filter, |it| it.before.is_some())?;
     Ok(row.as_ref().and_then(EntryDeletion::of))

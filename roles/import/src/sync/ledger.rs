@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::ConfigKey;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The state of an entry when it was last the same on both sides.
@@ -21,21 +22,30 @@ pub(super) struct SyncMark {
 }
 
 /// One stored entry of a ledger.
-#[derive(Default)]
-pub(super) struct LedgerPage {
+pub(super) struct LedgerPage<M> {
     /// That of the stored content, unless the page is not stored yet.
     pub(super) md5: Option<String>,
-    marks: BTreeMap<ConfigKey, SyncMark>,
+    marks: BTreeMap<ConfigKey, M>,
     is_changed: bool,
 }
 
 /// The pages, by their numbers.
-#[derive(Default)]
-pub(super) struct SyncLedger(BTreeMap<u64, LedgerPage>);
+pub(super) struct SyncLedger<M>(BTreeMap<u64, LedgerPage<M>>);
 
-impl LedgerPage {
+/// What a ledger stores for each entry.
+pub(super) trait LedgerMark: Copy + Serialize + DeserializeOwned {}
+
+impl LedgerMark for SyncMark {}
+
+impl<M> Default for SyncLedger<M> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<M: LedgerMark> LedgerPage<M> {
     pub(super) fn parse(namespace: &str, md5: String, content: &str) -> Option<Self> {
-        let stored: BTreeMap<String, SyncMark> = serde_json::from_str(content).ok()?;
+        let stored: BTreeMap<String, M> = serde_json::from_str(content).ok()?;
         let marks = stored.into_iter().map(|(name, mark)| {
             let (group, data_id) = name.split_once('/')?;
             Some((ConfigKey::new(namespace, group, data_id).ok()?, mark))
@@ -54,7 +64,7 @@ impl LedgerPage {
     }
 }
 
-impl SyncLedger {
+impl<M: LedgerMark> SyncLedger<M> {
     /// Keeps only the pages that are as stored. `stored` has the MD5 of each page in the target.
     pub(super) fn retain_stored(&mut self, stored: &BTreeMap<u64, &str>) {
         self.0.retain(|number, it| {
@@ -66,20 +76,20 @@ impl SyncLedger {
         self.0.contains_key(&number)
     }
 
-    pub(super) fn add_page(&mut self, number: u64, page: LedgerPage) {
+    pub(super) fn add_page(&mut self, number: u64, page: LedgerPage<M>) {
         self.0.insert(number, page);
     }
 
-    pub(super) fn changed_pages(&mut self) -> impl Iterator<Item = (u64, &mut LedgerPage)> {
+    pub(super) fn changed_pages(&mut self) -> impl Iterator<Item = (u64, &mut LedgerPage<M>)> {
         self.0.iter_mut().filter(|(_, it)| it.is_changed).map(|(number, it)| (*number, it))
     }
 
-    pub(super) fn marks(&self) -> BTreeMap<ConfigKey, SyncMark> {
+    pub(super) fn marks(&self) -> BTreeMap<ConfigKey, M> {
         self.0.values().flat_map(|it| &it.marks).map(|(key, mark)| (key.clone(), *mark)).collect()
     }
 
     /// Sets or removes a mark. Two syncs at once may have put it on two pages.
-    pub(super) fn set(&mut self, key: &ConfigKey, mark: Option<SyncMark>) {
+    pub(super) fn set(&mut self, key: &ConfigKey, mark: Option<M>) {
         let mut former = None;
         for (number, page) in &mut self.0 {
             if page.marks.remove(key).is_some() {
@@ -91,7 +101,8 @@ impl SyncLedger {
             self.0.get(number).is_none_or(|it| it.marks.len() < limits::SYNC_PAGE_MARKS_MAX)
         };
         let number = former.or_else(|| (0..).find(has_room)).unwrap_or_default();
-        let page = self.0.entry(number).or_default();
+        let empty = || LedgerPage { md5: None, marks: BTreeMap::new(), is_changed: false };
+        let page = self.0.entry(number).or_insert_with(empty);
         page.marks.insert(key.clone(), mark);
         page.is_changed = true;
     }
@@ -105,7 +116,7 @@ mod tests {
         ConfigKey::new("dev", "G", &format!("e{number}")).expect("a valid key")
     }
 
-    fn save(ledger: &mut SyncLedger) -> Vec<u64> {
+    fn save(ledger: &mut SyncLedger<SyncMark>) -> Vec<u64> {
         let saved = ledger.changed_pages().map(|(number, page)| {
             page.on_saved("md5".to_owned());
             number
@@ -117,12 +128,16 @@ mod tests {
     fn a_stored_page_is_read_and_written_in_one_format() {
         let content = r#"{"G/e1":{"s":1,"t":18446744073709551615}}"#;
 
-        let page = LedgerPage::parse("dev", String::new(), content).expect("a valid page");
+        let page =
+            LedgerPage::<SyncMark>::parse("dev", String::new(), content).expect("a valid page");
 
         assert_eq!(page.marks[&key(1)], SyncMark { source_ms: 1, target: u64::MAX });
         assert_eq!(page.content(), content);
         for damaged in ["", "[]", r#"{"e1":{"s":1,"t":2}}"#, r#"{"G/e1":{"s":1}}"#] {
-            assert!(LedgerPage::parse("dev", String::new(), damaged).is_none(), "{damaged}");
+            assert!(
+                LedgerPage::<SyncMark>::parse("dev", String::new(), damaged).is_none(),
+                "{damaged}"
+            );
         }
     }
 

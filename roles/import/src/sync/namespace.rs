@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use rollcall_io::clock::Clock;
 use rollcall_meta_core::config_store::ConfigKey;
 use rollcall_meta_core::namespaces;
 
@@ -11,7 +12,7 @@ use super::comparison::NamespaceComparison;
 use super::guard::{DeleteGuard, DeleteVerdict, PendingDeletes};
 use super::job::{BulkDeletes, SyncJob};
 use super::plan::{SentChange, SyncStep, TargetChange};
-use super::report::{EntryAction, SyncReport};
+use super::report::SyncReport;
 use super::review::{ChangeReview, add_conflict};
 use super::writer::TargetWriter;
 use crate::Fallible;
@@ -22,6 +23,8 @@ pub(super) struct NamespaceSync {
     guard: DeleteGuard,
     /// The entries of the bulk delete that the guard holds back.
     skipped: BTreeSet<ConfigKey>,
+    /// Whether the target has refused the last announcement of deletions.
+    was_refused: bool,
 }
 
 /// The entries of one round that are to be changed.
@@ -39,7 +42,7 @@ struct RoundPlan {
 impl NamespaceSync {
     pub(super) fn new(id: String) -> Self {
         let (sent, guard, skipped) = Default::default();
-        Self { sides: NamespaceComparison::new(id), sent, guard, skipped }
+        Self { sides: NamespaceComparison::new(id), sent, guard, skipped, was_refused: false }
     }
 
     pub(super) fn id(&self) -> &str {
@@ -56,18 +59,32 @@ impl NamespaceSync {
         plan.writes.sort();
         let deletes = review.deletes(&plan.deletes)?;
         let deletes = self.guarded_deletes(job, deletes, plan.copies, report);
+        let deletes = self.announced_deletes(job, deletes, report)?;
         if plan.copies == 0 && !plan.writes.is_empty() {
             self.create_namespace(job, report)?;
         }
-        let first_change = report.changed.len();
-        let mut changes = TargetChanges::new(job, &self.sides, &mut self.sent, report);
-        let result = changes.write(&plan.writes).and_then(|()| changes.delete(&deletes));
-        let refused = changes.into_refused();
-        if matches!(job.options.bulk_deletes, BulkDeletes::Skip) {
-            let deleted = report.changed[first_change..].iter();
-            let deleted = deleted.filter(|(action, _)| *action == EntryAction::Delete);
-            deleted.for_each(|_| self.guard.on_deleted(Instant::now()));
+        self.apply(job, &plan.writes, &deletes, report)?;
+        if deletes.is_empty() || job.options.dry_run || job.source.is_folder() {
+            return Ok(());
         }
+        // The source may have undone a deletion since it was listed.
+        self.sides.refresh(job, &mut self.sent)?;
+        let undone = Vec::from_iter(deletes.into_iter().filter(|it| self.sides.is_missing(it)));
+        let undone = ChangeReview { job, sides: &self.sides, report }.creations(&undone)?;
+        self.apply(job, &undone, &[], report)
+    }
+
+    /// Changes the target, and records the result in its ledger.
+    fn apply(
+        &mut self,
+        job: &SyncJob,
+        writes: &[ConfigKey],
+        deletes: &[ConfigKey],
+        report: &mut SyncReport,
+    ) -> Fallible {
+        let mut changes = TargetChanges::new(job, &self.sides, &mut self.sent, report);
+        let result = changes.write(writes).and_then(|()| changes.delete(deletes));
+        let refused = changes.into_refused();
         if !self.sent.is_empty() {
             self.sides.record(job, &mut self.sent)?;
         }
@@ -127,11 +144,12 @@ impl NamespaceSync {
         let (id, pending) = (&self.sides.id, PendingDeletes { count: keys.len(), copies });
         match job.options.bulk_deletes {
             BulkDeletes::Skip => {
+                let recent = self.sides.deletions.count_recent(Clock::now().wall_ms, &keys);
                 if !keys.iter().any(|it| self.skipped.contains(it)) {
                     self.guard.release();
                 }
                 self.skipped.clear();
-                match self.guard.check(Instant::now(), pending) {
+                match self.guard.check(Instant::now(), pending, recent) {
                     DeleteVerdict::Allowed => return keys,
                     DeleteVerdict::Deferred => report.has_deferred = true,
                     DeleteVerdict::Bulk => {
@@ -157,6 +175,34 @@ impl NamespaceSync {
             }
             BulkDeletes::Ask(_) | BulkDeletes::Confirmed => keys,
         }
+    }
+
+    /// Returns the `keys`, unless the target has not stored that they will be deleted.
+    fn announced_deletes(
+        &mut self,
+        job: &SyncJob,
+        keys: Vec<ConfigKey>,
+        report: &mut SyncReport,
+    ) -> Fallible<Vec<ConfigKey>> {
+        if keys.is_empty() {
+            return Ok(keys);
+        }
+        let result = self.sides.announce_deletes(job, &keys);
+        let is_repeated = std::mem::replace(&mut self.was_refused, result.is_err());
+        match result {
+            Ok(()) => return Ok(keys),
+            Err(error) if error.is_transient() => return Err(error),
+            // Another follower came first, so its deletions must be counted.
+            Err(_) if matches!(job.options.bulk_deletes, BulkDeletes::Skip) && !is_repeated => {}
+            Err(error) => {
+                let id = self.id();
+                report
+                    .failures
+                    .push(format!("cannot record the deletions in namespace {id}: {error}"));
+            }
+        }
+        report.has_deferred = true;
+        Ok(Vec::new())
     }
 
     fn create_namespace(&self, job: &SyncJob, report: &mut SyncReport) -> Fallible {

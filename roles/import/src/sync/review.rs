@@ -3,7 +3,7 @@
 use rollcall_meta_core::config_store::ConfigKey;
 
 use super::comparison::NamespaceComparison;
-use super::history::{DeletionSearch, has_replaced, was_restored};
+use super::history::{DeletionSearch, has_replaced, last_deletion};
 use super::job::{BulkDeletes, ConflictPolicy, SyncJob};
 use super::report::SyncReport;
 use super::store::StoreClient;
@@ -18,18 +18,29 @@ pub(super) struct ChangeReview<'a> {
 }
 
 impl ChangeReview<'_> {
-    /// The source's entry may be a copy from the target, which has deleted the original since.
+    /// An entry that the target has deleted since its last change returns only if the source has undone a deletion.
+    /// Otherwise it may be from a backup, or a copy of what the target had.
     pub(super) fn creations(&mut self, keys: &[ConfigKey]) -> Fallible<Vec<ConfigKey>> {
         let (job, sides) = (self.job, self.sides);
         let Some(source) = job.source.cluster().filter(|_| !job.rules().overwrites) else {
             return Ok(keys.to_vec());
         };
         let deletions = DeletionSearch::new(&job.target, keys)?;
-        let [allowed, deleted] =
-            self.partition(keys, |key| match (deletions.last(key)?, sides.entry(key).source) {
-                (Some(it), Some(entry)) if it.follows(entry) => was_restored(source, key, entry),
-                _ => Ok(true),
-            })?;
+        let [allowed, deleted] = self.partition(keys, |key| {
+            let (Some(deletion), Some(entry)) = (deletions.last(key)?, sides.entry(key).source)
+            else {
+                return Ok(true);
+            };
+            if !deletion.follows(entry) {
+                return Ok(true);
+            }
+            // A restore keeps the entry's time, and a sync may repeat a deletion after it was undone.
+            let repeated = sides.deletions.find(key);
+            Ok(last_deletion(source, key)?.is_some_and(|undone| {
+                undone.follows(entry)
+                    || repeated.is_some_and(|it| undone.time_ms >= it.copy.source_ms)
+            }))
+        })?;
         self.add_conflicts(&deleted, "deleted in the target");
         Ok(allowed)
     }

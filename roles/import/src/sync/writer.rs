@@ -6,7 +6,7 @@ use rollcall_meta_core::config_store::ConfigKey;
 use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 use serde_json::{Value, json};
 
-use super::ledger::LedgerPage;
+use super::ledger::{LedgerMark, LedgerPage};
 use super::listing::EntryState;
 use super::store::{StoreClient, key_query};
 use crate::config_store::record::VersionRecord;
@@ -51,7 +51,7 @@ impl TargetWriter<'_> {
     }
 
     /// Stores a page of the ledger, unless another sync has changed it.
-    pub(super) fn save(&self, key: &ConfigKey, page: &mut LedgerPage) -> Fallible {
+    pub(super) fn save(&self, key: &ConfigKey, page: &mut LedgerPage<impl LedgerMark>) -> Fallible {
         let body = json!({
             "content": page.content(), "type": "json", "description": PAGE_DESCRIPTION,
             "ifMd5": page.md5, "ifAbsent": page.md5.is_none(),

@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use rollcall_tests::{Options, Rollcall, http};
+use rollcall_tests::relay::Direction;
+use rollcall_tests::{Cli, Options, Relay, Rollcall, eventually, http};
 
 use super::super::Operator;
 use super::super::permissions::{TOKEN, add_key};
@@ -217,4 +218,70 @@ fn a_ledger_is_not_exported_and_works_after_a_restore() {
     source.each(&["set a 2", "delete b"]);
 
     assert!(rebuilt.succeeds(&sync, b"").ends_with("1 updated, 1 deleted\n"));
+}
+
+#[test]
+fn a_rebuilt_source_does_not_bring_back_an_entry_that_was_edited_and_deleted() {
+    let nodes = [node(), node(), node()];
+    let [source, target, rebuilt] = nodes.each_ref().map(Operator::of);
+    let sync = sync_from(&nodes[0], "--prune");
+    source.succeeds(&import_of(&folder(4), ""), b"");
+    target.succeeds(&sync, b"");
+    // The edit of e1 is never copied.
+    source.each(&["set e1 2"]);
+    let backup = source.succeeds("backup", b"");
+    source.each(&["set e0 2", "delete e1"]);
+    target.succeeds(&sync, b"");
+    source.each(&["delete e0"]);
+    target.succeeds(&sync, b"");
+    rebuilt.succeeds("restore INPUT", backup.as_bytes());
+
+    let output = target.run(&sync_from(&nodes[2], "--prune"), b"");
+
+    assert_reports(&output, &["e0: deleted in the target", "e1: deleted in the target"]);
+    assert_eq!(target.entry_count(), 2);
+}
+
+#[test]
+fn a_deletion_that_is_undone_during_a_round_is_undone_in_the_target() {
+    let nodes = [node(), node()];
+    let [source, target] = nodes.each_ref().map(Operator::of);
+    let [from, to] = nodes.each_ref().map(|it| it.addresses.meta);
+    let sync = sync_from(&nodes[0], "--prune");
+    source.each(&["set a 1", "set b 1"]);
+    target.succeeds(&sync, b"");
+    source.each(&["delete a"]);
+    let relay = Relay::with_filter(to.ip(), to, move |connection| {
+        Ok(Box::new(move |direction, bytes| {
+            if direction == Direction::ToServer && bytes.starts_with(b"POST /api/config/delete") {
+                Cli::line("config set a 1").at(from).ok();
+            }
+            connection.send(direction, bytes)
+        }))
+    });
+
+    let report = Cli::line(&sync).at(relay.address).ok();
+
+    assert!(report.contains("1 created, 1 deleted"), "{report}");
+    assert_eq!(target.content("a"), "1");
+    target.each(&["delete a"]);
+    assert_reports(&target.run(&sync, b""), &["a: deleted in the target"]);
+}
+
+#[test]
+fn followers_count_their_deletions_together() {
+    let nodes = [node(), node()];
+    let [source, target] = nodes.each_ref().map(Operator::of);
+    let (sync, count) = (sync_from(&nodes[0], "--prune"), 3 * BULK);
+    source.succeeds(&import_of(&folder(count), ""), b"");
+    target.succeeds(&sync, b"");
+    source.succeeds(&import_of(&folder(count + 1 - BULK), "--prune"), b"");
+    let followers = [(); 2].map(|()| Follower::start(&sync, &nodes[1]));
+    eventually("they delete up to the limit", || target.entry_count() == count + 1 - BULK);
+    drop(followers);
+
+    source.each(&["delete e0"]);
+    Follower::start(&sync, &nodes[1]).wait_for("skipped a bulk delete");
+
+    assert_eq!(target.content("e0"), "1");
 }
