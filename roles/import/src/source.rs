@@ -1,5 +1,7 @@
 //! Reads a Nacos of any version through the API that it serves. No request changes anything in Nacos.
 
+mod ciphertext;
+mod grpc;
 mod tagged;
 mod transport;
 
@@ -20,6 +22,8 @@ use super::routes::{NacosRoute, SourceApi, is_partial};
 use super::target::query;
 use super::{Fallible, ImportOptions, StatusError};
 use transport::SourceTransport;
+
+pub(super) use ciphertext::stored_content;
 
 /// How long all tasks share one list of namespaces.
 const NAMESPACES_AGE_MAX: Duration = Duration::from_secs(5);
@@ -308,7 +312,7 @@ fn lacks_udp(version: &str) -> bool {
     major_and_minor(version).is_some_and(|it| it >= (3, 2))
 }
 
-fn major_and_minor(version: &str) -> Option<(u32, u32)> {
+pub(super) fn major_and_minor(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.split('.').map(|it| it.parse::<u32>().ok());
     numbers.next().flatten().zip(numbers.next().flatten())
 }

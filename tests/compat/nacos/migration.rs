@@ -1,6 +1,7 @@
 //! `rollcall import-nacos`, and running clients that move from Nacos to a cluster.
 
 mod checks;
+mod encrypted;
 mod gray;
 mod guides;
 mod responder;

@@ -38,6 +38,19 @@ pub struct Payload {
     pub body: Option<PayloadBody>,
 }
 
+impl Payload {
+    /// Encodes a client's message.
+    pub fn encode_request(metadata: Metadata, json: String) -> Vec<u8> {
+        let body = Some(PayloadBody { value: json.into() });
+        prost::Message::encode_to_vec(&Self { metadata: Some(metadata), body })
+    }
+
+    /// The JSON text of an encoded message.
+    pub fn json_of(message: &[u8]) -> Option<Bytes> {
+        Some(<Self as prost::Message>::decode(message).ok()?.body?.value)
+    }
+}
+
 /// An encoded message in two parts, so that many clients can share one list without a copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GrpcMessage {

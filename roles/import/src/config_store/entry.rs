@@ -3,15 +3,15 @@
 use std::fmt;
 
 use rollcall_base::config_store::kind::known_kind;
-use rollcall_core::migration;
 use rollcall_core::migration::ledger::fingerprint;
 use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
 
 use super::record::VersionRecord;
+use crate::Fallible;
 use crate::job::ImportJob;
 use crate::response::nacos::EntryVersion;
 use crate::routes::NacosRoute;
-use crate::{Fallible, StatusError};
+use crate::source::stored_content;
 
 /// An entry as Nacos has returned it.
 pub(super) struct SourceEntry {
@@ -68,10 +68,9 @@ impl EntryName {
         job: &ImportJob<'_>,
         pairs: &[(&str, &str)],
     ) -> Fallible<Option<SourceEntry>> {
-        let Some(entry) = job.source.get(NacosRoute::Entry, pairs)? else {
+        let Some(entry) = job.source.get::<Option<EntryVersion>>(NacosRoute::Entry, pairs)? else {
             return Ok(None);
         };
-        let (content, data_key) = stored_content(&entry)?;
         let record = VersionRecord {
             namespace: (*self.namespace).into(),
             group: (*self.group).into(),
@@ -80,22 +79,13 @@ impl EntryName {
             description: (*entry.desc).into(),
             tags: (*entry.config_tags).into(),
             kind: known_kind(&entry.kind).unwrap_or("text").into(),
-            content: content.into(),
-            encrypted_data_key: data_key.into(),
+            content: stored_content(&job.source, pairs, &entry)?.as_str().into(),
+            encrypted_data_key: (*entry.encrypted_data_key).into(),
             created_ms: entry.create_time.clone(),
             modified_ms: entry.modify_time.clone(),
             ..VersionRecord::default()
         };
-        Ok(Some(SourceEntry { record, hashes: ContentHashes::of(&entry.md5, content) }))
+        // A search returns the content decrypted too.
+        Ok(Some(SourceEntry { record, hashes: ContentHashes::of(&entry.md5, &entry.content) }))
     }
-}
-
-/// The content and the data key of a version that Nacos has returned, unless it has decrypted the content.
-pub(super) fn stored_content(version: &EntryVersion) -> Fallible<(&str, &str)> {
-    let (content, data_key) = (&version.content, &version.encrypted_data_key);
-    if !data_key.is_empty() && migration::is_decrypted(content, &version.md5) {
-        let why = "an encryption plugin of Nacos returns it only decrypted; publish it in Rollcall with a client that has the plugin";
-        return Err(StatusError::Refused(why.to_owned()));
-    }
-    Ok((content, data_key))
 }

@@ -35,7 +35,7 @@ pub(super) fn interpret(
         );
     }
     let (md5, data_key) = (header("Content-MD5"), header("Encrypted-Data-Key").unwrap_or_default());
-    // With a data key, another MD5 means that Nacos has decrypted the content, which the caller reports.
+    // With a data key, another MD5 means that Nacos has decrypted the content, which the caller reads again.
     let is_intact = |md5| !data_key.is_empty() || !migration::is_decrypted(&content, md5);
     if !md5.is_some_and(is_intact) {
         return Err("the response is incomplete or malformed");

@@ -20,7 +20,7 @@ use crate::{Fallible, ImportOptions, StatusError};
 
 const LISTENER_PATH: &str = "v1/cs/configs/listener";
 /// Nacos takes a client's address from this header. No beta lists this one, whereas one may list the address of this host.
-const OUTSIDE_BETA: (&str, &str) = ("X-Forwarded-For", "0.0.0.0");
+pub(super) const OUTSIDE_BETA: (&str, &str) = ("X-Forwarded-For", "0.0.0.0");
 /// The minimum time between two logins, each of which costs Nacos a bcrypt hash.
 const LOGIN_INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// The lifetime of a token with the default settings of Nacos.
@@ -147,14 +147,19 @@ impl SourceTransport {
         }
     }
 
+    /// The token of the last login.
+    pub(super) fn token(&self) -> Option<String> {
+        match &*locked(&self.login) {
+            Some((Ok(login), _)) => Some(login.token.clone()),
+            _ => None,
+        }
+    }
+
     fn send_with_login(
         &self,
         attempt: impl Fn(Option<&str>) -> Result<Response<Body>, ureq::Error>,
     ) -> Fallible<Response<Vec<u8>>> {
-        let token = match &*locked(&self.login) {
-            Some((Ok(login), _)) => Some(login.token.clone()),
-            _ => None,
-        };
+        let token = self.token();
         match self.send(|| attempt(token.as_deref()))? {
             response if matches!(response.status().as_u16(), 401 | 403) => {
                 let login = self.log_in()?;

@@ -11,6 +11,7 @@ use crate::Fallible;
 use crate::job::ImportJob;
 use crate::response::nacos::{PermissionRow, RoleRow, RowPage, UserRow};
 use crate::routes::NacosRoute;
+use crate::source::major_and_minor;
 
 /// Nacos stores its LDAP users under this prefix, all with the same published password.
 const LDAP_PREFIX: &str = "LDAP_";
@@ -42,9 +43,17 @@ impl UserTables {
     pub(super) fn read(job: &ImportJob<'_>) -> Fallible<Self> {
         let users = job.source.get_all::<RowPage<_>>(NacosRoute::Users, &[])?.page_items;
         let bindings = job.source.get_all::<RowPage<_>>(NacosRoute::Roles, &[])?.page_items;
-        let permissions = job.source.get_all::<RowPage<_>>(NacosRoute::Permissions, &[])?;
-        job.source.check()?;
-        Ok(Self::new(users, bindings, permissions.page_items, job.source.major_version()? >= 3))
+        let permissions =
+            job.source.get_all::<RowPage<PermissionRow>>(NacosRoute::Permissions, &[])?;
+        let mut permissions = permissions.page_items;
+        if grants_services_by_public(job.source.check()?.release()) {
+            for row in &mut permissions {
+                if let Some(resource) = public_services(&row.resource) {
+                    row.resource = resource;
+                }
+            }
+        }
+        Ok(Self::new(users, bindings, permissions, job.source.major_version()? >= 3))
     }
 
     fn new(
@@ -115,6 +124,24 @@ impl UserTables {
     }
 }
 
+/// Before 2.3, Nacos compares a permission with the namespace that a naming client sends, which is `public` by default.
+fn grants_services_by_public(release: &str) -> bool {
+    major_and_minor(release).is_some_and(|it| it < (2, 3))
+}
+
+/// The services that a resource in `public` covers, as later releases write them. It has never covered the
+/// entries of the default namespace.
+fn public_services(resource: &str) -> Option<String> {
+    let (group, name) = match resource.strip_prefix("public:")? {
+        "*" => ("*", "*"),
+        rest => match rest.split_once(':')? {
+            (group, "*") => (group, "*"),
+            (group, typed) => (group, typed.strip_prefix("naming/").or(typed.strip_prefix("*/"))?),
+        },
+    };
+    Some(format!(":{group}:naming/{name}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -143,6 +170,21 @@ mod tests {
         assert_eq!(request("root")["publish"], json!(["*"]));
         assert_eq!(request("shop").get("may"), None);
         assert_eq!(Vec::from_iter(tables.user_problems.keys()), ["LDAP_ann"]);
+    }
+
+    #[test]
+    fn before_nacos_2_3_public_stands_for_the_services_of_the_default_namespace() {
+        assert_eq!(["2.1.2", "2.2.3", "2.3.0"].map(grants_services_by_public), [true, true, false]);
+        for (resource, expected) in [
+            ("public:*:*", Some(":*:naming/*")),
+            ("public:*", Some(":*:naming/*")),
+            ("public:PAY:naming/cart*", Some(":PAY:naming/cart*")),
+            ("public:*:*/cart", Some(":*:naming/cart")),
+            ("public:*:config/*", None),
+            ("publicity:*:*", None),
+        ] {
+            assert_eq!(public_services(resource).as_deref(), expected);
+        }
     }
 
     #[test]

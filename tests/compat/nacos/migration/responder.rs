@@ -160,6 +160,13 @@ impl NacosResponder {
                     self.without(target, &["protectThreshold", "selector", "healthChecker"]),
                 );
             }
+            // As with an encryption plugin. Only the client API keeps the ciphertext.
+            "v1/cs/configs" | "v3/admin/cs/config" | "v3/admin/cs/config/beta"
+                if target.contains("dataId=cipher-") && !target.contains("tag=") =>
+            {
+                let reply = http::get(self.nacos_port, target);
+                return Some((reply.status, reply.body.replace("sealed-", "plain-")));
+            }
             _ if path.contains("/ns/client/") => {
                 let reply = http::get(self.admin_port, target);
                 return Some((reply.status, reply.body));

@@ -7,12 +7,13 @@ use rollcall_meta_core::config_store::{BETA, DEFAULT_NAMESPACE, PERCENTAGE};
 
 use super::history::{GrayHistory, PAGE_ROWS};
 use super::{SourceGray, SourceVersions};
-use crate::config_store::entry::{EntryName, SourceEntry, stored_content};
+use crate::config_store::entry::{EntryName, SourceEntry};
 use crate::config_store::record::VersionRecord;
 use crate::job::ImportJob;
 use crate::lock::locked;
 use crate::response::nacos::EntryVersion;
 use crate::routes::NacosRoute;
+use crate::source::stored_content;
 use crate::{Fallible, StatusError};
 
 const TAG_PREFIX: &str = "tag_";
@@ -75,6 +76,12 @@ impl VersionReader {
                 BETA => job.source.find(NacosRoute::Beta, pairs),
                 _ => read_tagged(job, pairs, gray, history.is_stopped(gray)),
             };
+            let version = version.and_then(|found: Option<EntryVersion>| {
+                let stored = |it| {
+                    Ok(EntryVersion { content: stored_content(&job.source, pairs, &it)?, ..it })
+                };
+                found.map(stored).transpose()
+            });
             let mut version = SourceGray::of(version)?;
             let is_stored = match version {
                 SourceGray::Present(_) => true,
@@ -144,18 +151,14 @@ fn to_record(found: SourceGray<EntryVersion>, entry: &SourceEntry) -> SourceGray
         SourceGray::Orphaned => return SourceGray::Orphaned,
         SourceGray::Unknown(why) => return SourceGray::Unknown(why),
     };
-    let (content, data_key) = match stored_content(&version) {
-        Ok(stored) => stored,
-        Err(error) => return SourceGray::Unknown(error.to_string()),
-    };
     let mut record = VersionRecord {
         namespace: entry.record.namespace.clone(),
         group: entry.record.group.clone(),
         data_id: entry.record.data_id.clone(),
         kind: entry.record.kind.clone(),
         app: entry.record.app.clone(),
-        content: content.into(),
-        encrypted_data_key: data_key.into(),
+        content: version.content.as_str().into(),
+        encrypted_data_key: (*version.encrypted_data_key).into(),
         ..VersionRecord::default()
     };
     // Without a rule, the record would replace the ordinary content.
