@@ -25,8 +25,7 @@ mod secret_change;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -38,7 +37,8 @@ use crate::MetaState;
 use crate::cluster_settings::nacos_tokens_id;
 use crate::limits;
 use crate::permissions::STORE_GROUP;
-use crate::state::Quota;
+use crate::shared_map::SharedMap;
+use crate::state::AccessValues;
 use imported_password::ImportedPassword;
 use rollcall_cluster::link::Secret;
 use rollcall_protocol::model::names::{DataInfoId, OwnerTag, RegistrationOwner};
@@ -210,7 +210,7 @@ impl AccessKey {
 
     /// Returns whether any key exists.
     pub fn any_exists(settings: &MetaState) -> bool {
-        settings.ids_in(STORE_GROUP, Bound::Unbounded).any(Self::is_key_id)
+        settings.access_values().has_keys()
     }
 
     /// Returns all keys by name.
@@ -254,13 +254,17 @@ pub struct AccessKeys {
     /// See [`closed`].
     is_closed: bool,
     /// The version at which each name without a key was last removed.
-    removals: Arc<BTreeMap<Box<str>, i64>>,
-    by_name: BTreeMap<Box<str>, Arc<LoadedKey>>,
-    /// The roles with which the keys were loaded.
-    roles: Arc<AccessRoles>,
+    removals: SharedMap<Arc<str>, i64>,
+    by_name: SharedMap<Arc<str>, Arc<LoadedKey>>,
+    /// The latest values that are known to give these keys. It advances even if they stay the same, so
+    /// that no reload reads a change twice.
+    source: Mutex<AccessValues>,
     /// The owner of each key's registrations, and the key's name.
-    by_tag: BTreeMap<OwnerTag, (RegistrationOwner, Box<str>)>,
-    has_passwords: bool,
+    by_tag: SharedMap<OwnerTag, (RegistrationOwner, Arc<str>)>,
+    /// When each replaced secret ends, with the name of its key.
+    ends: SharedMap<(u64, Arc<str>), ()>,
+    /// The number of keys that may have a chosen password.
+    password_count: usize,
     nacos_tokens: Option<NacosTokens>,
     /// The Unix milliseconds at which proofs are judged.
     now_ms: u64,
@@ -273,8 +277,6 @@ struct LoadedKey {
     /// Each secret with the MAC that verifies its signatures.
     macs: Vec<(KeySecret, Hmac<Sha256>)>,
     owner: RegistrationOwner,
-    /// The value from which it was loaded, unless it is only planned.
-    stored: Option<Box<str>>,
 }
 
 impl AccessKeys {
@@ -302,87 +304,100 @@ impl AccessKeys {
 
     /// Like [`Self::reloaded`], without the secrets that have ended by this time.
     ///
-    /// Every data core does this after each change, so it parses only the keys that the change affects.
+    /// Every data core does this after each change, so it reads only the keys that the change affects.
     pub fn reloaded_at(&self, settings: &MetaState, now_ms: u64) -> Option<Self> {
-        let roles = settings.roles();
-        let keys = settings.values_in(STORE_GROUP).filter_map(|(id, value)| {
-            let name = AccessKey::is_key_id(id).then(|| id.data_id())?;
-            let known = self.by_name.get(name).filter(|it| {
-                it.stored.as_deref() == Some(value)
-                    && self.roles.permissions_of(name).eq(roles.permissions_of(name))
-            });
-            let loaded = known.cloned().or_else(|| {
-                let key = EffectiveKey::new(name, AccessKey::from_stored(id, value)?, roles);
-                Some(self.load(name, key.into_key(), Some(value)))
-            });
-            Some((name.into(), loaded?))
-        });
-        let (keys, nacos_tokens) = (BTreeMap::from_iter(keys), NacosTokens::find(settings));
-        let removals = settings.removals(Quota::Keys).filter(|(id, _)| AccessKey::is_key_id(id));
-        let removals = Arc::new(removals.map(|(id, at)| (id.data_id().into(), at)).collect());
-        let is_closed = closed::is_closed(settings);
-        let is_same = keys.keys().eq(self.by_name.keys())
-            && (is_closed, &removals) == (self.is_closed, &self.removals)
-            && nacos_tokens == self.nacos_tokens
-            && !self.is_outdated(now_ms)
-            && std::iter::zip(keys.values(), self.by_name.values())
-                .all(|(new, old)| Arc::ptr_eq(new, old) || new.key == old.key);
-        (!is_same).then(|| Self {
-            is_closed,
-            removals,
-            ..self.with_keys(keys, Arc::clone(roles), nacos_tokens, now_ms)
-        })
+        let (values, source) = (settings.access_values(), self.source().clone());
+        let mut next = Self { is_closed: closed::is_closed(settings), ..self.copy(values.clone()) };
+        let mut is_same = next.is_closed == self.is_closed && !self.is_outdated(now_ms);
+        for name in values.differing_keys(&source) {
+            let removals = values.of_key(name).filter(|it| it.value.is_none());
+            let removal = removals.map(|it| it.version).max();
+            is_same &= next.removals.set(name.into(), removal) == removal;
+            let key = EffectiveKey::find_in(values, name).map(EffectiveKey::into_key);
+            if key.as_ref() != self.find(name) {
+                is_same = false;
+                next.set_key(name, key);
+            }
+        }
+        let nacos_tokens = NacosTokens::find(settings);
+        if is_same && nacos_tokens == self.nacos_tokens {
+            self.source().clone_from(values);
+            return None;
+        }
+        Some(next.judged_at(nacos_tokens, now_ms))
     }
 
-    /// Returns these keys with the named ones replaced, or removed.
+    /// Returns these keys with the named ones replaced, or removed. The result is a plan, and must not be reloaded.
     #[must_use]
     pub fn edited(&self, edits: &KeyEdits) -> Self {
-        let mut keys = self.by_name.clone();
+        let mut next = self.copy(AccessValues::default());
         for (name, value) in edits {
-            match value.as_deref().and_then(|it| serde_json::from_str(it).ok()) {
-                Some(key) => keys.insert(name.clone(), self.load(name, key, None)),
-                None => keys.remove(name),
-            };
+            next.set_key(name, value.as_deref().and_then(|it| serde_json::from_str(it).ok()));
         }
         let nacos_tokens =
             self.nacos_tokens.clone().filter(|_| !edits.contains_key(NACOS_TOKENS_EDIT));
-        self.with_keys(keys, Arc::clone(&self.roles), nacos_tokens, self.now_ms)
+        next.judged_at(nacos_tokens, self.now_ms)
     }
 
-    fn load(&self, name: &str, key: AccessKey, stored: Option<&str>) -> Arc<LoadedKey> {
+    fn source(&self) -> MutexGuard<'_, AccessValues> {
+        self.source.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A copy that [`Self::judged_at`] completes.
+    fn copy(&self, source: AccessValues) -> Self {
+        Self {
+            root: self.root.clone(),
+            removals: self.removals.clone(),
+            by_name: self.by_name.clone(),
+            source: Mutex::new(source),
+            by_tag: self.by_tag.clone(),
+            ends: self.ends.clone(),
+            nacos_tokens: None,
+            ..*self
+        }
+    }
+
+    fn judged_at(self, nacos_tokens: Option<NacosTokens>, now_ms: u64) -> Self {
+        let of_secret =
+            self.ends.iter_from(|(at, _)| *at <= now_ms).next().map(|((at, _), ())| *at);
+        let of_tokens = nacos_tokens.as_ref().map(|it| it.until_ms).filter(|&it| now_ms < it);
+        Self {
+            next_end_ms: of_secret.into_iter().chain(of_tokens).min(),
+            nacos_tokens,
+            now_ms,
+            ..self
+        }
+    }
+
+    /// Replaces a key, or removes it.
+    fn set_key(&mut self, name: &str, key: Option<AccessKey>) {
+        let (loaded, name) = (key.map(|it| self.load(name, it)), Arc::<str>::from(name));
+        if let Some(previous) = self.by_name.set(Arc::clone(&name), loaded.clone()) {
+            self.password_count -= usize::from(!previous.key.is_plain());
+            if self.by_tag.get(&previous.owner.tag()).is_some_and(|(_, it)| *it == name) {
+                self.by_tag.set(previous.owner.tag(), None);
+            }
+            for secret in &previous.key.previous {
+                self.ends.set((secret.until_ms, Arc::clone(&name)), None);
+            }
+        }
+        if let Some(loaded) = loaded {
+            self.password_count += usize::from(!loaded.key.is_plain());
+            for secret in &loaded.key.previous {
+                self.ends.set((secret.until_ms, Arc::clone(&name)), Some(()));
+            }
+            self.by_tag.set(loaded.owner.tag(), Some((loaded.owner, name)));
+        }
+    }
+
+    fn load(&self, name: &str, key: AccessKey) -> Arc<LoadedKey> {
         let macs = key.secrets(0).filter_map(|secret| {
             let mac = keyed_mac(&derive_secret(self.root.as_ref()?, name, secret.born_ms));
             Some((secret, mac))
         });
         let macs = macs.collect();
         let owner = RegistrationOwner::new(name, Some(key.generation()));
-        Arc::new(LoadedKey { key: Arc::new(key), macs, owner, stored: stored.map(Box::from) })
-    }
-
-    fn with_keys(
-        &self,
-        by_name: BTreeMap<Box<str>, Arc<LoadedKey>>,
-        roles: Arc<AccessRoles>,
-        nacos_tokens: Option<NacosTokens>,
-        now_ms: u64,
-    ) -> Self {
-        let ends = by_name.values().flat_map(|it| &it.key.previous).map(|it| it.until_ms);
-        let ends = ends.chain(nacos_tokens.as_ref().map(|it| it.until_ms));
-        let next_end_ms = ends.filter(|&it| now_ms < it).min();
-        let owners = by_name.iter().map(|(name, it)| (it.owner.tag(), (it.owner, name.clone())));
-        Self {
-            root: self.root.clone(),
-            is_required: self.is_required,
-            is_closed: self.is_closed,
-            removals: Arc::clone(&self.removals),
-            by_tag: owners.collect(),
-            has_passwords: by_name.values().any(|it| !it.key.is_plain()),
-            by_name,
-            roles,
-            nacos_tokens,
-            now_ms,
-            next_end_ms,
-        }
+        Arc::new(LoadedKey { key: Arc::new(key), macs, owner })
     }
 
     /// Returns the key with this name.
@@ -455,7 +470,7 @@ impl AccessKeys {
 
     /// Returns whether any key may have a chosen password.
     pub fn has_passwords(&self) -> bool {
-        self.has_passwords
+        self.password_count > 0
     }
 
     /// [`AccessKey::password_claim`] for the named key.
@@ -543,7 +558,7 @@ impl AccessKeys {
 
 impl fmt::Debug for AccessKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.by_name.keys()).finish()
+        f.debug_list().entries(self.by_name.iter().map(|(name, _)| name)).finish()
     }
 }
 

@@ -32,6 +32,7 @@ mod permissions;
 pub mod planner;
 pub mod reports;
 mod service_settings;
+mod shared_map;
 pub mod state;
 pub mod stop;
 pub mod time_scale;

@@ -1,6 +1,7 @@
 //! The admin settings as a deterministic state machine: each command returns its effect on
 //! sessions.
 
+mod access_values;
 mod admission;
 mod groups;
 mod history_forks;
@@ -26,6 +27,7 @@ use groups::GroupIndex;
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 
+pub use access_values::AccessValues;
 pub use admission::OversizedSetting;
 pub use memory::InstanceMemory;
 pub use quota::{Quota, StorageFull};

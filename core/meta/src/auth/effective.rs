@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
 use super::{AccessKey, AccessRole, AccessRoles, KeyEdits, Permission};
+use crate::state::AccessValues;
 use crate::{MetaCommand, MetaState};
 
 /// A key with the permissions and the admin role of its roles. It is never stored.
@@ -41,6 +42,13 @@ impl EffectiveKey {
         Some(Self::new(name, AccessKey::find(settings, name)?, settings.roles()))
     }
 
+    /// Like [`Self::find`], for the keys at some point in time.
+    pub fn find_in(values: &AccessValues, name: &str) -> Option<Self> {
+        let stored =
+            values.of_key(name).filter_map(|it| serde_json::from_str(it.value.as_deref()?).ok());
+        Some(Self::new(name, stored.last()?, values.roles()))
+    }
+
     /// Returns all keys by name.
     pub fn all(settings: &MetaState) -> BTreeMap<Box<str>, Self> {
         let keys = AccessKey::all(settings).into_iter().map(|(name, key)| {
@@ -53,7 +61,7 @@ impl EffectiveKey {
     /// What these commands would make of each key that they name, or whose permissions they change
     /// through a role.
     pub fn edits(settings: &MetaState, commands: &[MetaCommand]) -> KeyEdits {
-        let (mut keys, mut roles) = (BTreeMap::new(), BTreeMap::new());
+        let (mut keys, mut after) = (BTreeMap::new(), AccessRoles::clone(settings.roles()));
         for command in commands {
             let (id, value) = match command {
                 MetaCommand::Put { data_info_id, value, .. } => (data_info_id, Some(value)),
@@ -63,40 +71,24 @@ impl EffectiveKey {
             if AccessKey::is_key_id(id) {
                 keys.insert(id.data_id(), value.and_then(|it| AccessKey::from_stored(id, it)));
             } else if AccessRole::is_role_id(id) {
-                roles.insert(id.data_id(), value.and_then(|it| AccessRole::from_stored(id, it)));
+                after.set(id.data_id(), value.and_then(|it| AccessRole::from_stored(id, it)));
             }
         }
-        let members = BTreeSet::from_iter(roles.iter().flat_map(|(name, after)| {
-            affected_members(settings.roles().find(name), after.as_ref())
-        }));
-        let edited = (!roles.is_empty()).then(|| settings.roles().edited(roles));
-        let after = edited.as_ref().unwrap_or_else(|| settings.roles());
+        let members = BTreeSet::from_iter(settings.roles().differing_members(&after));
         let mut edits = KeyEdits::new();
-        for name in members.into_iter().filter(|it| !keys.contains_key(&**it)) {
-            if let Some(key) = AccessKey::find(settings, &name) {
-                let value = Self::new(&name, key, after).value();
-                edits.insert(name, Some(value));
+        for name in members.into_iter().filter(|it| !keys.contains_key(it)) {
+            if let Some(key) = AccessKey::find(settings, name) {
+                edits.insert(name.into(), Some(Self::new(name, key, &after).value()));
             }
         }
         for (name, key) in keys {
-            edits.insert(name.into(), key.map(|it| Self::new(name, it, after).value()));
+            edits.insert(name.into(), key.map(|it| Self::new(name, it, &after).value()));
         }
         edits
     }
 
     pub(super) fn into_key(self) -> AccessKey {
         self.0
-    }
-}
-
-/// The members whose permissions may differ when one role replaces another.
-fn affected_members(before: Option<&AccessRole>, after: Option<&AccessRole>) -> Vec<Box<str>> {
-    let none = AccessRole::default();
-    let (before, after) = (before.unwrap_or(&none), after.unwrap_or(&none));
-    if before.permissions == after.permissions {
-        before.members.symmetric_difference(&after.members).cloned().collect()
-    } else {
-        before.members.union(&after.members).cloned().collect()
     }
 }
 
@@ -125,7 +117,7 @@ mod tests {
         let mut settings = MetaState::default();
         for command in commands {
             settings.apply(command).unwrap();
-            // Later commands must replace the cached roles.
+            // Later commands must update the index.
             settings.roles();
         }
         settings
@@ -183,6 +175,29 @@ mod tests {
             for (name, key) in EffectiveKey::all(&settings) {
                 assert_eq!(keys.find(&name), Some(&*key));
             }
+        }
+    }
+
+    #[test]
+    fn a_reload_reads_only_the_keys_that_changed_since_the_previous_one() {
+        let names = Vec::from_iter((0..500).map(|it| format!("k{it}")));
+        let roles = names.iter().map(|it| put_role(it, "shop:*:*", &[it], 1));
+        let mut settings = after(roles.chain(names.iter().map(|it| put_key(it))));
+        let mut keys = AccessKeys::new(None);
+        keys.reload(&settings);
+        for (command, expected) in [
+            (put_key("new"), "new"),
+            (put_role("idle", "shop:*:*", &["absent"], 1), "absent"),
+            (put_role("k7", "shop:*:*", &["k7", "k8"], 2), "k8"),
+            (put_role("k9", "payroll:*:*", &["k9"], 2), "k9"),
+            (MetaCommand::Remove { data_info_id: AccessKey::id("k3"), version: 1 }, "k3"),
+        ] {
+            settings.apply(command).unwrap();
+
+            let source = keys.source().clone();
+            assert_eq!(settings.access_values().differing_keys(&source), [expected].into());
+            keys.reload(&settings);
+            assert_eq!(keys.find(expected), EffectiveKey::find(&settings, expected).as_deref());
         }
     }
 

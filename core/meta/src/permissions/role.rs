@@ -6,12 +6,13 @@
 //! Roles are stored in the group of the keys, because every release lets only administrators write to it.
 //! A value in another group could have been put there with the role `operate` before an upgrade.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::{ANONYMOUS, AdminRole, ImportState, Pattern, Permission, STORE_GROUP, UserPatterns};
+use crate::shared_map::SharedMap;
 use rollcall_protocol::model::names::{DataInfoId, OwnerTag};
 
 /// The instance id that tells a role from a key in their group.
@@ -156,42 +157,42 @@ impl AccessRole {
 /// All roles, with an index by member.
 #[derive(Clone, Debug, Default)]
 pub struct AccessRoles {
-    by_name: BTreeMap<Arc<str>, Arc<AccessRole>>,
-    by_member: BTreeMap<Box<str>, Vec<Arc<str>>>,
+    by_name: SharedMap<Arc<str>, Arc<AccessRole>>,
+    by_member: SharedMap<Arc<str>, Arc<[Arc<str>]>>,
 }
 
 impl AccessRoles {
-    /// Reads the roles among stored values.
-    pub(crate) fn read<'a>(values: impl Iterator<Item = (&'a DataInfoId, &'a str)>) -> Self {
-        let roles = values.filter_map(|(id, value)| {
-            let role = AccessRole::from_stored(id, value)?;
-            Some((id.data_id().into(), Arc::new(role)))
-        });
-        Self::new(roles.collect())
+    /// Replaces a role, or removes it.
+    pub(crate) fn set(&mut self, name: &str, role: Option<AccessRole>) {
+        let (name, role, none) = (Arc::<str>::from(name), role.map(Arc::new), BTreeSet::new());
+        let previous = self.by_name.set(Arc::clone(&name), role.clone());
+        let [before, after] =
+            [&previous, &role].map(|it| it.as_ref().map_or(&none, |it| &it.members));
+        // What all clients may do is stated in one place: the key `anonymous` itself.
+        for member in before.symmetric_difference(after).filter(|it| &***it != ANONYMOUS) {
+            let mut names = self.by_member.get(&**member).map(|it| it.to_vec()).unwrap_or_default();
+            match names.binary_search(&name) {
+                Ok(index) => drop(names.remove(index)),
+                Err(index) => names.insert(index, Arc::clone(&name)),
+            }
+            self.by_member.set(Arc::from(&**member), (!names.is_empty()).then(|| names.into()));
+        }
     }
 
-    fn new(by_name: BTreeMap<Arc<str>, Arc<AccessRole>>) -> Self {
-        let mut by_member = BTreeMap::<_, Vec<_>>::new();
-        for (name, role) in &by_name {
-            // What all clients may do is stated in one place: the key `anonymous` itself.
-            for member in role.members.iter().filter(|it| &***it != ANONYMOUS) {
-                by_member.entry(member.clone()).or_default().push(Arc::clone(name));
+    /// The members whose permissions may differ with the `other` roles.
+    pub(crate) fn differing_members<'a>(&'a self, other: &'a Self) -> Vec<&'a str> {
+        let mut members = Vec::new();
+        for name in self.by_name.differing_keys(&other.by_name) {
+            match (self.find(name), other.find(name)) {
+                (Some(own), Some(theirs)) if own.permissions == theirs.permissions => {
+                    members.extend(own.members.symmetric_difference(&theirs.members));
+                }
+                (own, theirs) => {
+                    members.extend(own.into_iter().chain(theirs).flat_map(|it| &it.members))
+                }
             }
         }
-        Self { by_name, by_member }
-    }
-
-    /// These roles with the named ones replaced, or removed.
-    #[must_use]
-    pub(crate) fn edited(&self, edits: BTreeMap<&str, Option<AccessRole>>) -> Self {
-        let mut by_name = self.by_name.clone();
-        for (name, role) in edits {
-            match role {
-                Some(role) => by_name.insert(name.into(), Arc::new(role)),
-                None => by_name.remove(name),
-            };
-        }
-        Self::new(by_name)
+        members.into_iter().map(|it| &**it).collect()
     }
 
     pub fn find(&self, name: &str) -> Option<&AccessRole> {
@@ -199,7 +200,7 @@ impl AccessRoles {
     }
 
     /// Iterates over all roles, ordered by name.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &AccessRole)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &AccessRole)> {
         self.by_name.iter().map(|(name, role)| (&**name, &**role))
     }
 
@@ -224,6 +225,6 @@ impl AccessRoles {
 
     /// The names of the roles that list this key, in order.
     pub fn names_of<'a>(&'a self, user: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-        self.by_member.get(user).into_iter().flatten().map(|name| &**name)
+        self.by_member.get(user).into_iter().flat_map(|it| it.iter()).map(|name| &**name)
     }
 }

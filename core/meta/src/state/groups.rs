@@ -8,9 +8,9 @@ use std::fmt;
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 
-use super::{MetaState, Provided, Quota};
+use super::{AccessValues, MetaState, Provided, Quota};
 use crate::limits::ValueAmount;
-use crate::permissions::{AccessRole, AccessRoles, STORE_GROUP};
+use crate::permissions::AccessRoles;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::PersistentInstance;
 
@@ -25,8 +25,7 @@ struct Groups {
     usage: [QuotaUsage; Quota::ALL.len()],
     /// The persistent instances by the hash of their address. Only the start of a range has no id.
     addresses: BTreeSet<(u64, Option<DataInfoId>)>,
-    /// Parsed on the first use after a role has changed.
-    roles: OnceLock<Arc<AccessRoles>>,
+    access: AccessValues,
 }
 
 /// What is stored of one kind.
@@ -65,9 +64,7 @@ impl GroupIndex {
         let Some(groups) = self.0.get_mut() else {
             return;
         };
-        if AccessRole::is_role_id(id) {
-            groups.roles.take();
-        }
+        groups.access.set(id, after);
         if let Some(before) = before {
             groups.remove(id, before);
         }
@@ -82,6 +79,7 @@ impl Groups {
         let mut groups = Self::default();
         for (id, provided) in values {
             groups.add(id, provided);
+            groups.access.set(id, Some(provided));
         }
         groups
     }
@@ -154,11 +152,6 @@ impl MetaState {
         ids.map(|ids| ids.range((start, Bound::Unbounded))).unwrap_or_default()
     }
 
-    /// The removed ids of one kind, each with the version of its removal.
-    pub fn removals(&self, quota: Quota) -> impl Iterator<Item = (&DataInfoId, i64)> {
-        self.usage(quota).removals.iter().map(|(version, id)| (id, *version))
-    }
-
     /// The ids whose values are not the same in another state. It takes one pass over both.
     pub fn ids_differing_from<'a>(
         &'a self,
@@ -187,7 +180,12 @@ impl MetaState {
 
     /// All roles and their members.
     pub fn roles(&self) -> &Arc<AccessRoles> {
-        self.index().roles.get_or_init(|| Arc::new(AccessRoles::read(self.values_in(STORE_GROUP))))
+        self.access_values().roles()
+    }
+
+    /// All keys and roles.
+    pub fn access_values(&self) -> &AccessValues {
+        &self.index().access
     }
 
     pub(super) fn usage(&self, quota: Quota) -> &QuotaUsage {

@@ -4,14 +4,13 @@
 //! It compares the state before and after, so the result does not depend on the route that made the
 //! change.
 
-use std::collections::BTreeMap;
-
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_meta_core::auth::{
     ANONYMOUS, AccessKey, AccessRole, AdminRole, EffectiveKey, KeyEdits, Pattern, Permission,
     closed, is_access_id,
 };
 use rollcall_meta_core::cluster_settings::nacos_tokens_id;
+use rollcall_meta_core::state::AccessValues;
 use rollcall_meta_core::{Blacklist, MetaCommand, MetaState};
 use rollcall_protocol::model::names::DataInfoId;
 
@@ -27,20 +26,16 @@ const NAMED_PATTERNS_MAX: usize = 10;
 const COMPARED_PATTERNS_MAX: usize = 256;
 
 /// The settings that keep clients out.
-#[derive(Debug, Default)]
 pub(crate) struct Restrictions {
-    /// With the permissions of their roles.
-    keys: BTreeMap<Box<str>, AccessKey>,
+    access: AccessValues,
     is_closed: bool,
     blacklist: Blacklist,
 }
 
 impl Restrictions {
     pub(crate) fn of(meta: &MetaState) -> Self {
-        let keys = EffectiveKey::all(meta).into_iter();
-        let keys = keys.map(|(name, key)| (name, AccessKey::clone(&key)));
         let (is_closed, blacklist) = (closed::is_closed(meta), meta.blacklist().clone());
-        Self { keys: keys.collect(), is_closed, blacklist }
+        Self { access: meta.access_values().clone(), is_closed, blacklist }
     }
 
     pub(super) fn may_change_with(command: &MetaCommand) -> bool {
@@ -54,18 +49,28 @@ impl Restrictions {
         [self.warnings(before, requires_keys), self.losses(before)].concat()
     }
 
+    /// Each key that may differ from the one in `before`, with its name and that earlier key.
+    fn changed_keys<'a>(
+        &'a self,
+        before: &'a Self,
+    ) -> impl Iterator<Item = (&'a str, EffectiveKey, Option<EffectiveKey>)> {
+        self.access.differing_keys(&before.access).into_iter().filter_map(|name| {
+            let key = EffectiveKey::find_in(&self.access, name)?;
+            Some((name, key, EffectiveKey::find_in(&before.access, name)))
+        })
+    }
+
     /// What these settings allow that `before` did not. With `requires_keys`, the registry is never open.
     fn warnings(&self, before: &Self, requires_keys: bool) -> Vec<String> {
         let was_open = !before.is_closed && !requires_keys;
         let mut warnings = Vec::new();
-        for (name, key) in &self.keys {
+        for (name, key, earlier) in self.changed_keys(before) {
             // A key with another creation time has another secret, and so other holders.
-            let earlier = before.keys.get(name);
             let earlier =
-                earlier.filter(|it| it.generation() == key.generation() || &**name == ANONYMOUS);
-            let gains = gains(key, earlier, was_open && &**name != ANONYMOUS);
+                earlier.filter(|it| it.generation() == key.generation() || name == ANONYMOUS);
+            let gains = gains(&key, earlier.as_deref(), was_open && name != ANONYMOUS);
             warnings.extend(gains.into_iter().map(|gain| match gain {
-                Gain::Services(what) if &**name == ANONYMOUS => {
+                Gain::Services(what) if name == ANONYMOUS => {
                     format!("this opens the registry: anyone, even without a key, may {what}")
                 }
                 Gain::Services(what) => format!("access is widened: key {name} may now {what}"),
@@ -95,23 +100,23 @@ impl Restrictions {
     /// What the holders of keys could do `before`, and can no longer.
     fn losses(&self, before: &Self) -> Vec<String> {
         let mut warnings = Vec::new();
-        if self.keys.is_empty() && !before.keys.is_empty() {
+        if !self.access.has_keys() && before.access.has_keys() {
             warnings.push(
                 "the last access key is gone, and the registry stays closed; to open it, give the key anonymous permissions with `rollcall access add-key anonymous`"
                     .to_owned(),
             );
         }
-        for (name, key) in &self.keys {
-            let Some(earlier) = before.keys.get(name) else {
+        for (name, key, earlier) in self.changed_keys(before) {
+            let Some(earlier) = earlier else {
                 continue;
             };
             let is_kept = key.secrets(0).any(|it| it.born_ms == earlier.born_ms);
-            if !is_kept && &**name != ANONYMOUS {
+            if !is_kept && name != ANONYMOUS {
                 warnings.push(format!(
                     "the secret of key {name} has changed, so clients with the previous secret are refused"
                 ));
             }
-            let losses = gains(earlier, Some(key), false).into_iter();
+            let losses = gains(&earlier, Some(&*key), false).into_iter();
             warnings.extend(losses.map(|loss| match loss {
                 Gain::Services(what) => {
                     format!("access is narrowed: key {name} had the permission to {what}")
@@ -272,12 +277,19 @@ mod tests {
 
     /// Settings with these keys, each a name and the patterns that it may publish.
     fn keys(keys: &[(&str, &str)]) -> Restrictions {
-        let keys = keys.iter().map(|(name, patterns)| {
+        with_keys(keys.iter().map(|&(name, patterns)| {
             let publish = patterns.split_whitespace().map(Pattern::from).collect();
-            (Box::from(*name), AccessKey::new(publish, Vec::new(), AdminRole::Nothing, 1))
-        });
-        let keys = BTreeMap::from_iter(keys);
-        Restrictions { is_closed: !keys.is_empty(), keys, ..Restrictions::default() }
+            (name, AccessKey::new(publish, Vec::new(), AdminRole::Nothing, 1))
+        }))
+    }
+
+    fn with_keys<'a>(keys: impl IntoIterator<Item = (&'a str, AccessKey)>) -> Restrictions {
+        let mut meta = MetaState::default();
+        for (name, key) in keys {
+            let (data_info_id, value) = (AccessKey::id(name), key.value());
+            meta.apply(MetaCommand::Put { data_info_id, version: 1, value }).expect("a valid key");
+        }
+        Restrictions::of(&meta)
     }
 
     #[test]
@@ -318,9 +330,8 @@ mod tests {
 
     #[test]
     fn another_secret_and_lost_permissions_are_named() {
-        let mut before = keys(&[]);
         let key = AccessKey::new(vec!["x".into(), "y".into()], Vec::new(), AdminRole::Read, 2);
-        before.keys.insert("a".into(), key);
+        let before = with_keys([("a", key)]);
 
         assert_eq!(
             keys(&[("a", "x"), ("b", "z")]).losses(&before),
@@ -335,10 +346,9 @@ mod tests {
 
     #[test]
     fn a_permission_for_configuration_entries_widens_access() {
-        let mut now = keys(&[]);
         let key = AccessKey::new(Vec::new(), Vec::new(), AdminRole::Nothing, 1);
         let key = key.with_config(vec!["*".into()], vec!["a.*".into()]);
-        now.keys.insert("a".into(), key);
+        let now = with_keys([("a", key)]);
 
         assert_eq!(
             now.warnings(&keys(&[("a", "")]), false),
@@ -365,9 +375,8 @@ mod tests {
     fn a_higher_role_another_secret_and_a_shorter_blacklist_widen_access() {
         let mut before = keys(&[("a", "x")]);
         before.blacklist.publishers.insert([10, 0, 0, 7].into());
-        let mut now = keys(&[]);
         let key = AccessKey::new(vec!["x".into()], Vec::new(), AdminRole::Read, 2);
-        now.keys.insert("a".into(), key);
+        let now = with_keys([("a", key)]);
 
         assert_eq!(
             now.warnings(&before, false),
