@@ -26,8 +26,8 @@ pub(super) struct HomeOverrides {
     /// The services whose overrides have changed since the last timeout, with the bytes that the
     /// overrides add to their lists.
     changed: BTreeMap<DataInfoId, usize>,
-    /// The access keys, unless they have changed since the last review.
-    guard: Option<Guard>,
+    /// The access keys at the last review.
+    guard: Guard,
     next_review: Instant,
     due_at: Option<Instant>,
 }
@@ -65,10 +65,6 @@ impl HomeOverrides {
             self.ends.forget(service);
         }
         self.due_at = Some(Instant::default());
-    }
-
-    pub(super) fn on_keys_changed(&mut self) {
-        self.guard = None;
     }
 
     /// Ends the overrides of a registration that its provider has removed. `publisher` is `None` if
@@ -112,10 +108,10 @@ impl HomeOverrides {
 
     /// Finds the overrides that must end, among those of the services that this core owns.
     fn review(&mut self, now: Instant, context: &SessionContext, shard: &Data) {
-        let guard = self.guard.get_or_insert_with(|| {
-            let reloaded = Guard::default().reloaded(&context.meta);
-            reloaded.unwrap_or_default()
-        });
+        if let Some(guard) = self.guard.reloaded(&context.meta) {
+            self.guard = guard;
+        }
+        let guard = &self.guard;
         // Neither side of a partition knows which instances are registered on the other.
         let is_partitioned = context.is_isolated || lacks_session_node(&context.meta);
         let counts_absences = !is_partitioned && !context.meta.is_expiry_paused();

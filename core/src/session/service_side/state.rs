@@ -3,7 +3,6 @@
 use rollcall_cluster::lagging_peer::LaggingPeer;
 use rollcall_cluster::peer_message::RetainedPuts;
 use rollcall_cluster::stats::Stats;
-use rollcall_meta_core::auth::is_access_id;
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::cluster_settings::absent_nodes_id;
 use rollcall_meta_core::membership::failed_session_nodes;
@@ -269,9 +268,6 @@ impl ServiceSide {
         context: &SessionContext,
         id: &DataInfoId,
     ) {
-        if is_access_id(id) {
-            return self.overrides.on_keys_changed();
-        }
         if *id == absent_nodes_id() {
             return self.arrivals.set_failed(&failed_session_nodes(&context.meta));
         }
