@@ -177,7 +177,7 @@ impl ConnectionSide {
         let Some(boxes) = boxes else {
             return Ok(self.on_unpublish(context, index, origin, info));
         };
-        context.stats.requests_publish += 1;
+        context.stats.requests_publish += origin.counted_requests();
         let result = self.on_publish(now, context, index, origin, info, boxes);
         self.progress.started += u64::from(result.is_ok());
         result
@@ -251,12 +251,13 @@ impl ConnectionSide {
         } else {
             RegistrationKind::Subscriber
         };
+        let is_bolt = !self.connections.get(group.connection).connect_id.is_virtual();
         *match (kind, registers) {
             (RegistrationKind::Configurator, true) => &mut stats.requests_configure,
             (RegistrationKind::Configurator, false) => &mut stats.requests_unconfigure,
             (_, true) => &mut stats.requests_subscribe,
             (_, false) => &mut stats.requests_unsubscribe,
-        } += 1;
+        } += u64::from(is_bolt);
         let (register_id, version) = (info.register_id.clone(), info.version);
         let index = group.connection;
         if !registers {

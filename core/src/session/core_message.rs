@@ -43,6 +43,14 @@ pub struct RequestOrigin {
     pub credit: u16,
 }
 
+impl RequestOrigin {
+    /// 1 for a Bolt client. The other front ends count their requests themselves.
+    #[inline]
+    pub(super) fn counted_requests(self) -> u64 {
+        u64::from(!self.connect_id.is_virtual())
+    }
+}
+
 /// Why a connection was closed. This decides what happens to its publishers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClosedBy {

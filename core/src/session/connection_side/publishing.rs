@@ -98,7 +98,7 @@ impl ConnectionSide {
         batch: BatchRequest,
     ) -> Result<HomeMessage, ClientResponse> {
         let BatchRequest { mut instances, dropped } = batch;
-        context.stats.requests_publish += 1;
+        context.stats.requests_publish += origin.counted_requests();
         let home = context.identity.home(&info.data_info_id);
         let connection = self.connections.get_mut(index);
         connection.remember_app(&info.app);
@@ -180,7 +180,7 @@ impl ConnectionSide {
         origin: RequestOrigin,
         info: RegistrationInfo,
     ) -> HomeMessage {
-        context.stats.requests_unpublish += 1;
+        context.stats.requests_unpublish += origin.counted_requests();
         self.progress.started += 1;
         let home = context.identity.home(&info.data_info_id);
         let message = ToHome::Unregister {
@@ -199,7 +199,7 @@ impl ConnectionSide {
         info: RegistrationInfo,
         cause: Cause,
     ) -> HomeMessage {
-        context.stats.requests_unpublish += 1;
+        context.stats.requests_unpublish += origin.counted_requests();
         self.progress.started += 1;
         let home = context.identity.home(&info.data_info_id);
         let message = ToHome::Withdraw {
