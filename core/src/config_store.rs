@@ -112,11 +112,11 @@ pub fn kind_of(entry: &ConfigEntry) -> &str {
     }
 }
 
-/// A warning if SDKs cannot receive this content, although the store takes it.
+/// Why SDKs cannot receive this content. Only a restore or a rollback may store it.
 pub fn size_warning(content: &str) -> Option<String> {
     let (bytes, limit) = (response::queried_bytes(content), limits::CONFIG_SDK_MESSAGE_BYTES);
     (bytes > limit).then(|| format!(
-        "escaped as JSON, the content takes about {bytes} bytes, but Nacos SDKs accept gRPC messages of up to {limit} bytes by default, and the Java SDK then reads null; split the entry, or raise the SDK's limit (Java: nacos.remote.client.grpc.maxinbound.message.size)"
+        "escaped as JSON, the content takes about {bytes} bytes, but Nacos SDKs accept gRPC messages of up to {limit} bytes by default, and the Java SDK then reads null; split the entry"
     ))
 }
 
@@ -130,6 +130,9 @@ pub fn put_command(
     let is_blank = |it: char| it.is_whitespace() && !"\u{85}\u{a0}\u{2007}\u{202f}".contains(it);
     if publish.content.chars().all(is_blank) {
         return Err(Refusal::new(RefusalKind::Malformed, "content is blank"));
+    }
+    if let Some(why) = size_warning(&publish.content) {
+        return Err(Refusal::new(RefusalKind::TooLarge, why));
     }
     let rule = match (publish.beta_addresses.as_str(), publish.gray_tag.as_str()) {
         ("", "") => None,

@@ -19,6 +19,7 @@ pub mod record;
 pub mod removal;
 pub mod rollback;
 mod scoped;
+pub mod sdk_size;
 pub mod search;
 pub mod versions;
 mod warnings;

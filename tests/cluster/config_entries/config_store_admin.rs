@@ -151,7 +151,7 @@ fn an_entry_is_set_read_compared_and_deleted() {
 }
 
 #[test]
-fn an_entry_beyond_the_message_size_of_the_sdks_is_stored_with_a_warning() {
+fn an_entry_beyond_the_message_size_of_the_sdks_is_refused_unless_it_is_restored() {
     const WARNING: &str = "Nacos SDKs accept gRPC messages of up to 10485760 bytes";
     let node = Rollcall::with(Options::cores(1).with_nacos());
     let operator = Operator::of(&node);
@@ -159,7 +159,21 @@ fn an_entry_beyond_the_message_size_of_the_sdks_is_stored_with_a_warning() {
     let [plain, escaped] = ["a", "\u{1}"].map(|it| it.repeat(1_800_000));
 
     let quiet = operator.run("config set plain", plain.as_bytes());
-    operator.warns("config set escaped", escaped.as_bytes(), WARNING);
+    operator.fails("config set escaped", escaped.as_bytes(), 1, &[WARNING]);
+    let archive = zipped(&[("DEFAULT_GROUP/escaped", escaped.as_bytes())]);
+    operator.fails("config import INPUT", &archive, 1, &[WARNING]);
+    let mut client = rollcall_tests::grpc::NacosGrpcClient::connect(node.nacos_grpc());
+    let entry = json!({"group": "DEFAULT_GROUP", "dataId": "escaped", "content": escaped});
+    let imported = config_store::import(node.nacos(), "policy=OVERWRITE", "", &archive);
+    assert!(imported.body.contains(WARNING), "{imported:?}");
+    let published = client.call(
+        "ConfigPublishRequest",
+        &json!({"group": "G", "dataId": "a", "content": "\"".repeat(5 << 20)}),
+    );
+    assert!(published.to_string().contains(WARNING), "{published}");
+    assert_eq!(operator.names(""), ["DEFAULT_GROUP/plain"]);
+    let backup = json!({"values": [], "clientsOff": [], "configs": [entry]});
+    operator.warns("restore INPUT", backup.to_string().as_bytes(), WARNING);
 
     assert!(quiet.status.success() && quiet.stderr.is_empty(), "{quiet:?}");
     assert!(config_store::get(&node, "escaped").body == escaped);

@@ -233,6 +233,9 @@ pub async fn import(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespo
     let default_aliases = resolve_namespaces(call, &mut records);
     let entries = record::to_entries(&records, call.node.wall_ms());
     let entries = entries.map_err(|why| ApiError::Invalid { why })?;
+    if call.params.boolean("restore")? != Some(true) {
+        crate::config_store::sdk_size::check(&entries).map_err(|why| ApiError::Invalid { why })?;
+    }
     let mut detail = import::audit_detail(&entries);
     for (id, _) in &namespaces {
         detail.extend([" namespace=", id]);

@@ -11,11 +11,11 @@ use rollcall_meta_core::auth::closed::is_closed;
 use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigCommand, ConfigEntry, ConfigKey, ConfigRefusal, KeptAttributes,
 };
-use rollcall_protocol::refusal::Refusal;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::editor::WriteError;
 use super::import::{CheckedImport, Consent, ImportWriter};
-use super::{ConfigEditor, ConfigNode, ScopedConfigs, warnings};
+use super::{ConfigEditor, ConfigNode, ScopedConfigs, sdk_size, warnings};
 use crate::operations::audit::{audit_change, audited_name};
 
 /// The editor and the importer, with the results that a Nacos client expects.
@@ -71,6 +71,7 @@ impl ClientEditor {
         entries: Vec<Arc<ConfigEntry>>,
         on_conflict: ImportAction,
     ) -> ImportedBatch {
+        sdk_size::check(&entries).map_err(|why| (0, Refusal::new(RefusalKind::TooLarge, why)))?;
         let checked = CheckedImport::new(&self.configs, entries, on_conflict, Consent::Nacos);
         let mut checked = checked.map_err(|error| (0, WriteError::from(error).into()))?;
         let (entries, result) = ImportWriter::new(&self.editor(), &mut checked).run().await;

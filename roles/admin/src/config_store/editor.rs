@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rollcall_base::config_store::kind::known_kind;
 use rollcall_base::http::reply::ApiError;
+use rollcall_core::config_store::size_warning;
 use rollcall_meta_core::MetaRefusal;
 use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
@@ -58,6 +59,9 @@ impl ConfigEdit {
         current: Option<&ConfigEntry>,
         now_ms: u64,
     ) -> Result<ConfigEntry, ApiError> {
+        if let Some(why) = size_warning(&self.content) {
+            return Err(invalid(why));
+        }
         let fresh = || ConfigRecord::new(key, Arc::clone(&self.content));
         let kept = current.map_or_else(fresh, ConfigRecord::of);
         let kind = match &self.kind {

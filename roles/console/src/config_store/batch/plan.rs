@@ -4,6 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use rollcall_admin::config_store::ScopedConfigs;
 use rollcall_admin::config_store::import::{self, CheckedImport, Consent};
+use rollcall_admin::config_store::sdk_size;
 use rollcall_admin::operations::settings;
 use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
 use rollcall_base::http::reply::ApiError;
@@ -29,6 +30,7 @@ impl BatchPlan {
         fields: &BatchFields,
     ) -> Result<Self, ApiError> {
         let PageContext { node, configs, .. } = *context;
+        sdk_size::check(&batch.entries).map_err(|why| ApiError::Invalid { why })?;
         let check = async |entries| {
             settings::require_current(node).await?;
             CheckedImport::new(configs, entries, fields.on_conflict, Consent::Preview)
