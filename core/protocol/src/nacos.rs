@@ -31,6 +31,7 @@ pub mod response;
 pub mod rules;
 mod scalar;
 pub mod sdk;
+pub mod selector;
 pub mod service_info;
 pub mod settings;
 pub mod timers;

@@ -82,14 +82,14 @@ impl BoundPorts {
             let bound = bind_both(listen, bind, |bound| bound[0].local_addr().port());
             bound.map_err(|error| BindError(error.to_string()))
         };
-        let grpc = bind_optional("[nacos] grpc", config.nacos.grpc, bind_grpc);
-        let nacos_http = bind_optional("[nacos] http", config.nacos.http, bind_nacos_http);
+        let grpc = bind_optional(config, OptionalPort::NacosGrpc, bind_grpc)?;
+        let nacos_http = bind_optional(config, OptionalPort::NacosHttp, bind_nacos_http)?;
         let bind_dns = |listen| {
             let bind = |address| DnsListeners::bind(address, cores);
             let bound = bind_both(listen, bind, |bound| bound.streams.address.port());
             bound.map_err(|error| BindError(error.to_string()))
         };
-        let dns = bind_optional("[dns] listen", config.dns.listen, bind_dns);
+        let dns = bind_optional(config, OptionalPort::Dns, bind_dns)?;
         let addresses = nacos_http.iter().map(|bound| bound[0].local_addr());
         let addresses = addresses.chain(grpc.iter().map(|bound| bound.address));
         let addresses = addresses.map(|address| ("nacos", address));
@@ -216,19 +216,49 @@ impl DnsListeners {
     }
 }
 
-/// Binds an optional listener. If another server has the port, the node starts without the
-/// listener.
+/// A port that can be turned off.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OptionalPort {
+    NacosHttp,
+    NacosGrpc,
+    Dns,
+}
+
+impl OptionalPort {
+    /// Its key and value.
+    fn setting(self, config: &Config) -> (&'static str, ListenOrOff) {
+        match self {
+            Self::NacosHttp => ("[nacos] http", config.nacos.http),
+            Self::NacosGrpc => ("[nacos] grpc", config.nacos.grpc),
+            Self::Dns => ("[dns] listen", config.dns.listen),
+        }
+    }
+
+    /// Whether other hosts connect to it, or other nodes serve it too. A node without it would look ready
+    /// while some clients reach another process.
+    fn is_required(self, config: &Config, listen: Listen) -> bool {
+        // DNS stays on localhost whatever `--bind` is, so the nodes of one host share that address.
+        let is_per_host = self == Self::Dns && matches!(listen, Listen::Localhost(_));
+        config.serves_clients()
+            && (!listen.is_loopback() || config.cluster.is_enabled() && !is_per_host)
+    }
+}
+
+/// Binds a port unless it is off. If it is taken and not required, the node starts without it.
 fn bind_optional<T>(
-    key: &str,
-    listen: ListenOrOff,
+    config: &Config,
+    port: OptionalPort,
     bind: impl Fn(Listen) -> Result<Vec<T>, BindError>,
-) -> Vec<T> {
-    let ListenOrOff::At(listen) = listen else {
-        return Vec::new();
+) -> Result<Vec<T>, BindError> {
+    let (key, ListenOrOff::At(listen)) = port.setting(config) else {
+        return Ok(Vec::new());
     };
-    bind(listen).unwrap_or_else(|reason| {
+    bind(listen).or_else(|reason| {
+        if port.is_required(config, listen) {
+            return Err(BindError(format!("{reason}; to run without it, set {key} to \"off\"")));
+        }
         tracing::warn!(target: "rollcall::ports", %reason, "starting without this listener; set {key} to a free port, or to \"off\"");
-        Vec::new()
+        Ok(Vec::new())
     })
 }
 

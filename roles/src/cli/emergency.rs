@@ -1,8 +1,9 @@
 //! `rollcall emergency`: stops pushes and disables clients in the whole cluster.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
+use rollcall_base::admin_api::services::{ClientList, RegistrationList};
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::output::{Output, warn};
 use serde::{Deserialize, Serialize};
@@ -46,8 +47,11 @@ pub fn run(flags: Flags, command: EmergencyCommand) -> Result<Output, Error> {
         EmergencyCommand::ResumePushes { only, admin } => {
             resume_pushes(&open(flags, &admin.http, Listener::Meta)?, &only)?
         }
-        EmergencyCommand::DisableClient(args) => {
+        EmergencyCommand::DisableClient { clients: args, anyway } => {
             let client = open(flags, &args.node.http, Listener::Session)?;
+            if !anyway {
+                check_matches(&client, &args)?;
+            }
             Output::line(format!("Disabled {}", change(&client, "clientOff", &args)?))
         }
         EmergencyCommand::EnableClient(args) => {
@@ -66,6 +70,53 @@ fn resume_pushes(client: &CommandClient, only: &[IpAddr]) -> Result<Output, Stat
     }
     client.post_for_data("/api/pushes/resume-only", &json!({ "ips": only }).to_string())?;
     Ok(Output::line(format!("While pushes are stopped, they go only to {}", joined(only))))
+}
+
+/// Fails unless each address has a selected client, or is disabled already.
+fn check_matches(client: &CommandClient, args: &ClientSelectionArgs) -> Result<(), StatusError> {
+    let (known, app) = (disabled(client)?, args.app.as_deref());
+    for ip in args.ips.iter().map(IpAddr::to_canonical) {
+        if known.iter().any(|it| it.address == ip && (it.app.is_none() || it.app == args.app)) {
+            continue;
+        }
+        match has_client(client, ip, app) {
+            Ok(true) => {}
+            Ok(false) => {
+                let of_app = app.map(|it| format!(" of the application {it}")).unwrap_or_default();
+                return Err(StatusError::Refused(format!(
+                    "no client{of_app} is connected from {ip}, so nothing was disabled; see `rollcall who {ip}`, or pass --anyway to disable it in advance"
+                )));
+            }
+            // An emergency must not wait for a search.
+            Err(error) => {
+                warn(&format!("cannot check whether a client is connected from {ip}: {error}"))
+            }
+        }
+    }
+    Ok(())
+}
+
+fn has_client(client: &CommandClient, ip: IpAddr, app: Option<&str>) -> Result<bool, StatusError> {
+    let is_selected = |address: &str, its_app: Option<&str>| {
+        let its_ip = address.parse().map(|it: SocketAddr| it.ip()).or_else(|_| address.parse());
+        its_ip.is_ok_and(|it| it.to_canonical() == ip) && app.is_none_or(|it| Some(it) == its_app)
+    };
+    let query = format!("address={}", escaped(&ip.to_string()));
+    let connected: ClientList = client.request_json("GET", &format!("/api/clients?{query}"), "")?;
+    let mut connections = connected.clients.iter().map(|it| &it.connection);
+    if connections.any(|it| is_selected(&it.address, it.app_name.as_deref())) {
+        return Ok(true);
+    }
+    // A provider in its grace period has no connection.
+    let list: RegistrationList =
+        client.request_json("GET", &format!("/api/registrations?{query}"), "")?;
+    if list.registrations.iter().any(|it| is_selected(&it.client, it.app.as_deref())) {
+        return Ok(true);
+    }
+    match connected.silent.first().or(list.silent.first()) {
+        Some(node) => Err(StatusError::Unavailable(format!("node {node} did not respond"))),
+        None => Ok(false),
+    }
 }
 
 /// Sends a change, and returns a description of its clients.

@@ -1,12 +1,13 @@
 //! Startup. A failed start prints one line that names the problem, and its exit code distinguishes
 //! bad usage from an unavailable resource.
 
+use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rollcall_tests::program::{Addresses, Options, binary, signal};
-use rollcall_tests::{Cli, Rollcall, eventually, seccomp, timing};
+use rollcall_tests::{Cli, Cluster, Rollcall, eventually, seccomp, timing};
 
 const USAGE: i32 = 64;
 const UNAVAILABLE: i32 = 69;
@@ -49,6 +50,23 @@ fn a_taken_port_is_one_line_and_exit_code_69(cores: usize) {
     }
 }
 on_one_and_two_cores!(a_taken_port_is_one_line_and_exit_code_69);
+
+#[test]
+fn a_taken_nacos_port_stops_a_cluster_node_and_not_a_local_single_node() {
+    let (cluster, data_dir) = (Cluster::new(), tempfile::tempdir().expect("a temporary folder"));
+    let other = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let taken = other.local_addr().expect("it is bound");
+
+    for key in ["nacos.http", "nacos.grpc", "dns.listen"] {
+        let options = cluster.options(0).set(key, taken);
+        let (code, said) = outcome(&mut options.command(&Addresses::free(), data_dir.path()));
+
+        assert_eq!(code, Some(UNAVAILABLE), "{said}");
+        assert!(one_line(&said).contains(&taken.to_string()), "{said}");
+    }
+    let single = Rollcall::with(Options::cores(1).set("nacos.grpc", taken));
+    assert!(single.log().concat().contains("starting without this listener"));
+}
 
 fn a_data_directory_in_use_is_one_line_and_exit_code_69(cores: usize) {
     let node = Rollcall::start(cores);

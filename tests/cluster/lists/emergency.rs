@@ -314,3 +314,24 @@ fn every_control_applies_to_every_kind_of_client_in_a_cluster() {
     }
     run_every_control(nodes.into());
 }
+
+#[test]
+fn a_client_that_is_not_connected_is_disabled_only_on_request() {
+    let node = Rollcall::with(Options::cores(1).with_nacos());
+    let _client = NacosGrpcClient::connect_as(node.nacos_grpc(), "pay");
+    let run = |line: &str| Cli::line(&format!("emergency {line}")).at(node.addresses.session);
+    eventually("the node knows the application", || {
+        Cli::line("clients").at(node.addresses.session).ok().contains("pay")
+    });
+
+    for selection in ["127.0.0.9", "127.0.0.1,127.0.0.9", "127.0.0.1 --app shop"] {
+        let output = run(&format!("disable-client {selection}")).output();
+
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("nothing was disabled"));
+    }
+    assert_eq!(run("disabled-clients").ok(), "No client is disabled\n");
+    for selection in ["127.0.0.1 --app pay", "127.0.0.9 --anyway", "127.0.0.9"] {
+        assert!(run(&format!("disable-client {selection}")).ok().starts_with("Disabled"));
+    }
+}

@@ -156,6 +156,9 @@ pub enum NacosRequestError {
     /// A required field is missing, or a field is invalid or too long.
     #[error("{0} is missing, invalid or longer than {max} bytes", max = limits::NAME_BYTES_MAX)]
     InvalidField(&'static str),
+    /// A list of services is to be filtered.
+    #[error("{}", super::selector::UNSUPPORTED)]
+    Selector,
 }
 
 impl NacosRequestError {
@@ -163,7 +166,7 @@ impl NacosRequestError {
         match self {
             Self::Malformed(_) => 500,
             Self::UnknownType(_) => unsupported::NOT_IMPLEMENTED,
-            Self::InvalidField(_) => 400,
+            Self::InvalidField(_) | Self::Selector => 400,
         }
     }
 
@@ -204,6 +207,7 @@ pub(crate) struct RequestFields<'a> {
     pub(crate) healthy_only: Option<bool>,
     pub(crate) page_no: Option<i64>,
     pub(crate) page_size: Option<i64>,
+    pub(crate) selector: Option<Box<serde_json::Value>>,
     pub(crate) labels: Option<BTreeMap<String, Option<String>>>,
     #[serde(borrow)]
     pub(crate) client_version: Option<FieldText<'a>>,
@@ -320,6 +324,12 @@ impl<'a> NacosRequest<'a> {
                 service: fields.service()?,
             },
             "ServiceListRequest" => {
+                let selector = fields.selector.take();
+                let text =
+                    selector.map(|it| it.as_str().map_or_else(|| it.to_string(), str::to_owned));
+                if text.is_some_and(|it| !super::selector::selects_all(&it)) {
+                    return Err(NacosRequestError::Selector);
+                }
                 Self::List { page: fields.page(), group: fields.group()?.into_owned() }
             }
             other => return Err(NacosRequestError::UnknownType(other.to_owned())),

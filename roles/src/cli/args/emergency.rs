@@ -21,7 +21,14 @@ pub enum EmergencyCommand {
         admin: AdminArgs,
     },
     /// Remove a client's providers from all lists, and give it empty lists
-    DisableClient(ClientSelectionArgs),
+    DisableClient {
+        /// The clients to disable
+        #[command(flatten)]
+        clients: ClientSelectionArgs,
+        /// Disable an address even if no such client is connected from it
+        #[arg(long)]
+        anyway: bool,
+    },
     /// Enable a disabled client
     EnableClient(ClientSelectionArgs),
     /// List the disabled clients

@@ -4,9 +4,9 @@ use rollcall_base::messages::catalog::{CatalogQuery, ToolError, ToolErrorCode};
 use rollcall_core::access::{Grant, check_name};
 use rollcall_core::persistent::PersistentUpdate;
 use rollcall_meta_core::auth::Permission;
-use rollcall_protocol::nacos::NacosService;
 use rollcall_protocol::nacos::settings::SettingsEdit;
 use rollcall_protocol::nacos::tools::{NacosPage, ToolApi};
+use rollcall_protocol::nacos::{Form, NacosService, selector};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde_json::json;
 
@@ -19,12 +19,18 @@ const PAGE_SIZE: usize = 20;
 /// The largest page of `/v2`, as in Nacos.
 const V2_PAGE_SIZE_MAX: usize = 500;
 
+fn check_selector(form: &Form) -> Result<(), Refusal> {
+    let is_accepted = form.value("selector").is_none_or(selector::selects_all);
+    is_accepted.then_some(()).ok_or_else(|| malformed(selector::UNSUPPORTED))
+}
+
 impl ToolHandler {
     pub(super) async fn list_services(
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<NacosHttpResult, Refusal> {
         let (form, api) = (request.form, ToolApi::of_path(request.path));
+        check_selector(form)?;
         let group = NacosService::group_from_form(form)?;
         let mut page = NacosPage::from_form(form, api, PAGE_SIZE).map_err(malformed)?;
         if api == ToolApi::V2 {
@@ -58,6 +64,7 @@ impl ToolHandler {
     ) -> Result<NacosHttpResult, Refusal> {
         let service = NacosService::from_form(request.form)?.id();
         check_name("clusterName", request.form.value("clusterName").unwrap_or_default())?;
+        check_selector(request.form)?;
         let edit = SettingsEdit::from_form(request.form).map_err(malformed)?;
         request.store(&self.shared, PersistentUpdate::EditSettings(service, edit)).await?;
         Ok(NacosHttpResult::ok())
