@@ -209,6 +209,11 @@ stats! {
             requests_sync_config = "sync_config",
             requests_cancel_address = "cancel_address",
             requests_heartbeat = "heartbeat",
+            requests_query = "query",
+            requests_config_read = "config_read",
+            requests_config_write = "config_write",
+            requests_config_listen = "config_listen",
+            requests_login = "login",
             requests_other = "other",
         }
         /// Responses by outcome: accepted registrations and subscriptions (success), refused requests, and errors.

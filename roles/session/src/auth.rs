@@ -1,4 +1,4 @@
-//! Decides who the Nacos, `/v1` and DNS clients of a core are and what they may do, and counts their refusals.
+//! Decides who the Nacos, `/v1` and DNS clients of a core are and what they may do, and counts their requests and refusals.
 
 mod credentials;
 
@@ -19,6 +19,7 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use crate::control::ControlClient;
 use crate::http_error::HttpError;
 use crate::permissions::SharedGuard;
+use crate::request_counts::RequestCounts;
 
 pub(crate) use credentials::{claim_of, login_credentials};
 
@@ -32,13 +33,14 @@ pub struct ClientAuth {
     established: RefCell<EstablishedKeys>,
     keys_version: Cell<u64>,
     refused_count: Cell<u64>,
+    pub(crate) request_counts: RequestCounts,
 }
 
 impl ClientAuth {
     pub(crate) fn new(policy: AccessPolicy, control: Rc<ControlClient>) -> Self {
         let guard = Rc::new(RefCell::new(Guard::new(policy.empty_keys())));
-        let (established, keys_version, refused_count) = Default::default();
-        Self { guard, policy, control, established, keys_version, refused_count }
+        let (established, keys_version, refused_count, request_counts) = Default::default();
+        Self { guard, policy, control, established, keys_version, refused_count, request_counts }
     }
 
     /// Checks further requests against these keys.

@@ -334,7 +334,7 @@ impl ClientHandler {
         {
             tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, service = data_id, app, reason = %error, untold = suppressed, "request refused (repeats from this address are counted, not logged)");
         }
-        self.stats.requests_other += u64::from(matches!(error, MessageError::UnknownClass { .. }));
+        self.stats.requests_other += 1;
         *match error {
             MessageError::UnknownClass { .. } | MessageError::WrongClass { .. } => {
                 &mut self.stats.frames_bad_class

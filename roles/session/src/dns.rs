@@ -221,6 +221,8 @@ impl Dns {
         stats.dns_truncated += counts.truncated;
         stats.dns_malformed += counts.malformed;
         stats.dns_unanswered += counts.unanswered;
+        stats.requests_query += counts.answered + counts.truncated + counts.unanswered;
+        stats.requests_other += counts.malformed;
         stats.dns_names += server.cached_names() as u64;
         if let Some(resumed) = &self.resumed {
             resumed.add_stats(stats);

@@ -54,6 +54,7 @@ use serde_json::json;
 use crate::admission::HttpWork;
 use crate::cluster_queries::catalog_response;
 use crate::http_error::HttpError;
+use crate::request_counts::RequestKind;
 use crate::shared::SharedParts;
 use lists::ListResponder;
 use query::V1Query;
@@ -89,6 +90,17 @@ impl V1Call {
             V1Route::Provider(..) => HttpWork::Deregistration(WorkClass::Registration),
             _ if method.is_safe() => HttpWork::Refusable(WorkClass::Read),
             _ => HttpWork::Refusable(WorkClass::StoredWrite),
+        })
+    }
+
+    /// The kind under which the request is counted, unless only its result shows that.
+    pub(super) fn kind(&self, method: &Method) -> Option<RequestKind> {
+        Some(match self.route {
+            V1Route::Provider(..) if method == Method::PUT => return None,
+            V1Route::Provider(..) => RequestKind::Unpublish,
+            V1Route::OpenApi => RequestKind::Other,
+            _ if method.is_safe() => RequestKind::Query,
+            _ => RequestKind::Other,
         })
     }
 

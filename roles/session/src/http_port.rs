@@ -33,6 +33,7 @@ use super::admission::await_turn;
 use super::http::{self, HttpApi, V1Call};
 use super::http_error::HttpError;
 use super::nacos::{self, Nacos, NacosOperation};
+use super::request_counts::RequestKind;
 use super::shared::SharedParts;
 use super::transfers::off_core;
 
@@ -101,6 +102,14 @@ pub(super) enum Destination {
 }
 
 impl Destination {
+    fn kind(&self, request: &HttpRequest) -> Option<RequestKind> {
+        match self {
+            Self::V1(call) => call.kind(&request.head.method),
+            Self::Nacos(operation) => Some(operation.kind(request)),
+            Self::AdminPort(_) | Self::StartPage => Some(RequestKind::Other),
+        }
+    }
+
     fn urgency(&self, method: &Method) -> Urgency {
         match self {
             Self::V1(call) if call.work(method).is_none() => Urgency::Vital,
@@ -264,6 +273,7 @@ impl HttpService for HttpPort {
                 Err(error) => self.refuse(head, peer, error),
             }
         };
+        self.shared.auth.request_counts.add(RequestKind::Other);
         if [StatusCode::NO_CONTENT, StatusCode::METHOD_NOT_ALLOWED].contains(&response.status()) {
             let allow = allowed.and_then(|it| HeaderValue::from_str(&it).ok());
             response.headers_mut().extend(allow.map(|it| (ALLOW, it)));
@@ -306,6 +316,9 @@ impl HttpService for HttpPort {
         if request.head.method == Method::HEAD {
             // The server leaves the body out.
             request.head.method = Method::GET;
+        }
+        if let Some(kind) = destination.kind(&request) {
+            self.shared.auth.request_counts.add(kind);
         }
         let is_nacos = matches!(destination, Destination::Nacos(_));
         // Without the boxes, every request would allocate and copy the largest of these futures.

@@ -24,6 +24,7 @@ mod logins;
 mod nacos;
 pub mod permissions;
 mod probes;
+mod request_counts;
 pub mod shared;
 mod transfers;
 pub mod worker;

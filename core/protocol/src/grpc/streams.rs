@@ -264,8 +264,16 @@ impl Streams {
                 _ => IDLE_STREAM,
             });
         }
-        if id > self.last_reset_id || self.calls.find(id).is_some() {
+        if self.calls.find(id).is_some() {
             self.fail(id, error, out);
+        } else if id > self.last_reset_id {
+            // No call is left to refuse. grpc-java can end a request after it has cancelled the answered call.
+            let code = match error.reply() {
+                ErrorReply::Reset(code) => code,
+                ErrorReply::Http(_) | ErrorReply::Status(_) => Http2ErrorCode::Cancel,
+            };
+            self.flood_guard.spend(self.now);
+            self.reset(id, code, out.own());
         }
         Ok(())
     }

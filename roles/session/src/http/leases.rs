@@ -13,6 +13,7 @@ use serde_json::json;
 use super::{bad_request, not_found, success};
 use crate::gateway::Gateway;
 use crate::http_error::HttpError;
+use crate::request_counts::RequestKind;
 
 /// Registers a provider, or renews its lease. Its value is the body, or else its name.
 pub(super) async fn put(
@@ -27,7 +28,15 @@ pub(super) async fn put(
         str::from_utf8(body).map_err(|_| bad_request("the request body is not valid UTF-8"))?;
     let value = if value.is_empty() { provider } else { value };
     let request = LeaseRequest::put_provider(service, provider, value, ttl);
-    if let LeaseReply::Renewed { .. } = gateway.lease(caller, request).await? {
+    let reply = gateway.lease(caller, request).await;
+    let is_renewal = matches!(reply, Ok(LeaseReply::Renewed { .. }));
+    gateway.auth.request_counts.add(if is_renewal {
+        RequestKind::Heartbeat
+    } else {
+        RequestKind::Publish
+    });
+    reply?;
+    if is_renewal {
         gateway.refuse_if_moving()?;
         gateway.table().refuse_if_cut_off()?;
     }

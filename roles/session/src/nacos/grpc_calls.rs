@@ -17,6 +17,7 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use super::Nacos;
 use super::setup::await_admission;
 use crate::gateway::{GrpcClient, GrpcStream, ResponseKind};
+use crate::request_counts::RequestKind;
 
 /// The most characters of a request that are logged for a traced client.
 const TRACED_CHARS: usize = 1_000;
@@ -33,10 +34,12 @@ impl Nacos {
         let NacosCall { request_id, credentials, request } = match NacosCall::decode(message) {
             Ok(call) => call,
             Err(error) => {
+                self.shared.auth.request_counts.add(RequestKind::Other);
                 let (call_type, request_id) = NacosCall::identify(message);
                 return stream(call_type, request_id).fail_undecoded(&self.gateway, error);
             }
         };
+        self.shared.auth.request_counts.add(RequestKind::of_call(&request));
         self.trace(client, &request);
         let stream = stream(CallType::of(&request), request_id);
         let preparation = self.shared.logins.prepare_call(client, &credentials, message.len());

@@ -13,6 +13,7 @@ use super::naming::{self, NamingOperation};
 use super::route_table::find;
 use super::tools::{self, ToolOperation, UserOperation};
 use crate::admission::HttpWork;
+use crate::request_counts::RequestKind;
 
 /// An operation in one of the areas of the API.
 #[derive(Clone, Copy)]
@@ -69,6 +70,30 @@ impl NacosOperation {
         }
     }
 
+    fn is_v3_heartbeat(&self, request: &HttpRequest) -> bool {
+        self.path.starts_with("/nacos/v3/") && has_parameter(request, "heartBeat=true")
+    }
+
+    /// The kind under which the request is counted.
+    pub(crate) fn kind(&self, request: &HttpRequest) -> RequestKind {
+        use AreaOperation::{Config, Naming, Tool};
+        use NamingOperation::{Deregister, Heartbeat, LogIn, Register};
+        let is_read = request.head.method.is_safe();
+        match self.area {
+            Some(Naming(Heartbeat)) => RequestKind::Heartbeat,
+            Some(Naming(Register)) if self.is_v3_heartbeat(request) => RequestKind::Heartbeat,
+            Some(Naming(Register)) => RequestKind::Publish,
+            Some(Naming(Deregister)) => RequestKind::Unpublish,
+            Some(Naming(LogIn)) => RequestKind::Login,
+            _ if self.is_vital() => RequestKind::Other,
+            Some(Naming(_) | Tool(_)) if is_read => RequestKind::Query,
+            Some(Config(ConfigOperation::Listen)) => RequestKind::ConfigListen,
+            Some(Config(_)) if is_read => RequestKind::ConfigRead,
+            Some(Config(_)) => RequestKind::ConfigWrite,
+            _ => RequestKind::Other,
+        }
+    }
+
     /// Returns `None` if the request bypasses admission control.
     pub(crate) fn work(&self, request: &HttpRequest) -> Option<HttpWork> {
         use AreaOperation::{Config, Naming};
@@ -80,12 +105,10 @@ impl NacosOperation {
                 WorkClass::Registration
             }
         };
-        let is_v3_heartbeat =
-            || self.path.starts_with("/nacos/v3/") && has_parameter(request, "heartBeat=true");
         Some(match self.area.filter(|_| !self.is_vital())? {
             // Passwords have their own queue. After a failed login, an SDK may let its token expire.
             Naming(LogIn) => return None,
-            Naming(Register) if is_v3_heartbeat() => return None,
+            Naming(Register) if self.is_v3_heartbeat(request) => return None,
             Naming(Register) => HttpWork::Refusable(instance_class()),
             Naming(Deregister) => HttpWork::Deregistration(instance_class()),
             // If its first poll fails, an SDK returns an empty list or stops polling.

@@ -126,6 +126,7 @@ impl CoreIo {
         stats.add_admission(requests.counts(), requests.waiting_count());
         stats.queue_waiting_bytes = requests.waiting_bytes() as u64;
         stats.memory_buffers += stats.queue_waiting_bytes;
+        apis.shared.auth.request_counts.add_stats(&mut stats);
         stats.nacos_refused = apis.shared.auth.refused();
         if let Some(dns) = &self.frontends.dns {
             dns.add_stats(&mut stats);

@@ -1,5 +1,6 @@
 //! Services, their instances and their subscribers.
 
+use rollcall_tests::config_store::{self, encode};
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::{Registration, Rollcall, eventually, http};
 use serde_json::json;
@@ -151,4 +152,62 @@ fn subscribers_of_every_protocol_are_listed_once_per_address_application_and_lib
     drop((clients, bolt));
 
     eventually("the list is empty", || subscribers("serviceName=shop")["count"] == 0);
+}
+
+#[test]
+fn a_selector_is_refused_unless_it_selects_everything() {
+    let node = node();
+    let (tool, mut client) = (Tool::new(&node), NacosGrpcClient::connect(node.nacos_grpc()));
+    let [none, label] = [r#"{"type":"none"}"#, r#"{"type":"label","expression":"a"}"#];
+    for (method, path) in [
+        ("POST", "v1/ns/service?serviceName=shop"),
+        ("PUT", "v2/ns/service?serviceName=shop"),
+        ("PUT", "v3/admin/ns/service?serviceName=shop"),
+        ("GET", "v1/ns/service/list?pageNo=1"),
+    ] {
+        let refused = tool.send(method, &format!("{path}&selector={}", encode(label)));
+
+        assert!(refused.status == 400 && refused.body.contains("selector"), "{refused:?}");
+        tool.ok(method, &format!("{path}&selector={}", encode(none)));
+    }
+    let list = |it| client.call("ServiceListRequest", &json!({"selector": it}))["errorCode"].take();
+    assert_eq!([label, none].map(list), [400, 0]);
+}
+
+#[test]
+fn each_request_is_counted_once_under_its_kind() {
+    let node = node();
+    let (tool, mut client) = (Tool::new(&node), NacosGrpcClient::connect(node.nacos_grpc()));
+    let (shop, entry) = ("serviceName=shop&ip=127.0.0.1&port=80", "cs/configs?dataId=a&group=G");
+
+    tool.register("serviceName=shop&ip=127.0.0.1");
+    tool.ok("PUT", &format!("v1/ns/instance/beat?{shop}"));
+    tool.ok("GET", "v1/ns/instance/list?serviceName=shop");
+    tool.ok("DELETE", &format!("v1/ns/instance?{shop}"));
+    tool.ok("POST", &format!("v1/{entry}&content=1"));
+    tool.ok("GET", &format!("v1/{entry}"));
+    tool.ok("POST", "v1/auth/login?username=a&password=b");
+    client.register("pay", &json!({"ip": "127.0.0.1", "port": 80}));
+    client.subscribe("pay");
+    client.call("ServiceQueryRequest", &json!({"serviceName": "shop"}));
+    config_store::listen(&mut client, &["a"]);
+    for (method, path) in [("PUT", "/cart/a"), ("PUT", "/cart/a"), ("GET", "/cart")] {
+        let reply = http::request(node.nacos(), method, &format!("/v1/services{path}"), None);
+        assert_eq!(reply.status, 200, "{reply:?}");
+    }
+
+    for (kind, count) in [
+        ("publish", 3),
+        ("unpublish", 1),
+        ("subscribe", 1),
+        ("heartbeat", 2),
+        ("query", 3),
+        ("config_read", 1),
+        ("config_write", 1),
+        ("config_listen", 1),
+        ("login", 1),
+    ] {
+        let counted = node.metric(&format!("rollcall_requests_total{{kind=\"{kind}\"}}"));
+        assert_eq!(counted, count, "{kind}");
+    }
 }

@@ -102,6 +102,22 @@ fn a_request_may_end_after_its_response_and_is_reset_if_it_never_does() {
 }
 
 #[test]
+fn a_request_that_ends_after_its_client_has_cancelled_it_is_no_refusal() {
+    let mut client = FrameClient::new();
+    for (id, is_answered) in [(3, true), (5, false)] {
+        client.call(id, UNARY_PATH);
+        client.send(DATA, 0, id, &message(MESSAGE));
+        if is_answered {
+            client.respond(id, answer(10));
+        }
+        client.reset(id);
+        client.send(DATA, END_STREAM, id, &[]);
+    }
+
+    assert_eq!(client.out.refusals, []);
+}
+
+#[test]
 fn long_requests_are_received_with_window_updates() {
     let mut client = FrameClient::new();
     let text = vec![b'x'; 200_000];
