@@ -4,6 +4,7 @@ use rollcall_admin::config_store::record::ConfigRecord;
 use rollcall_base::admin_api::import_report::ImportAction;
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::output::warn;
+use rollcall_core::config_store::size_warning;
 
 use crate::cli::args::OnConflict;
 use crate::cli::client::CommandClient;
@@ -25,7 +26,9 @@ impl RestoredEntries {
         gray::check_room(client, &records)?;
         records.sort_by_key(|it| it.draft.is_some());
         let has_reviews = records.iter().any(|it| it.draft.is_some() || it.approval.is_some());
-        if has_reviews && may_restore_reviews(client)? {
+        // An import refuses these, but an earlier release may have stored one.
+        let has_oversized = records.iter().any(|it| size_warning(&it.content).is_some());
+        if (has_reviews || has_oversized) && may_restore_reviews(client)? {
             return Ok(Self { records, mode: UploadMode::Restore });
         }
         if has_reviews {
