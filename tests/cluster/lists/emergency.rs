@@ -318,7 +318,8 @@ fn every_control_applies_to_every_kind_of_client_in_a_cluster() {
 #[test]
 fn a_client_that_is_not_connected_is_disabled_only_on_request() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
-    let _client = NacosGrpcClient::connect_as(node.nacos_grpc(), "pay");
+    let mut client = NacosGrpcClient::connect_as(node.nacos_grpc(), "pay");
+    client.subscribe("orders");
     let run = |line: &str| Cli::line(&format!("emergency {line}")).at(node.addresses.session);
     eventually("the node knows the application", || {
         Cli::line("clients").at(node.addresses.session).ok().contains("pay")
