@@ -5,6 +5,7 @@
 mod annotations;
 mod changes;
 mod comparison;
+mod deletions;
 mod guard;
 mod history;
 mod job;
