@@ -20,8 +20,7 @@ use crate::Fallible;
 use crate::job::ImportJob;
 use crate::response::decode;
 use crate::response::nacos::{
-    CatalogInstances, CatalogSettings, CheckerHeaders, ClusterHosts, HostRow, OverviewRow,
-    SelectorKind,
+    CatalogInstances, CatalogSettings, ClusterHosts, HostRow, OverviewRow, SelectorKind,
 };
 use crate::routes::NacosRoute;
 use crate::tally::ItemKind;
@@ -259,13 +258,19 @@ fn settings_in(detail: &CatalogSettings) -> (ServiceSettings, Vec<&'static str>)
         unsupported.push("the selector");
     }
     for cluster in detail.clusters.iter().flatten() {
-        let checker = &cluster.health_checker;
-        let has_headers = decode::<CheckerHeaders>(checker).is_ok_and(|it| !it.headers.is_empty());
-        let is_plain = cluster.uses_instance_port.0 != Some(false) && !has_headers;
-        match InstanceCheck::parse(&checker.to_string()) {
-            Ok(InstanceCheck::Tcp) if is_plain => {}
-            Ok(check) if is_plain || check == InstanceCheck::None => drop(settings.checks.insert(cluster.name.to_string(), check)),
-            _ => unsupported.push("the type, port or headers of a health check, which becomes a TCP check of the instance's port"),
+        let mut checker = cluster.health_checker.clone();
+        if let Some(fields) = checker.as_object_mut() {
+            // Nacos stores it, and expects 200 regardless.
+            fields.remove("expectedResponseCode");
+        }
+        let port = cluster.check_port.0.and_then(|it| u16::try_from(it).ok()?.try_into().ok());
+        let port = port.filter(|_| cluster.uses_instance_port.0 == Some(false));
+        let check = InstanceCheck::parse(&checker.to_string(), port).unwrap_or_else(|_| {
+            unsupported.push("the type or headers of a health check, which becomes a TCP check");
+            InstanceCheck::Tcp { port }
+        });
+        if check != InstanceCheck::DEFAULT {
+            settings.checks.insert(cluster.name.to_string(), check);
         }
         if cluster.metadata.0.as_ref().is_some_and(|it| !it.is_empty()) {
             unsupported.push("the metadata of a cluster");

@@ -152,6 +152,8 @@ pub(crate) struct ClusterDetail {
     pub(crate) health_checker: Value,
     #[serde(rename = "useIPPort4Check")]
     pub(crate) uses_instance_port: Lenient<bool>,
+    #[serde(rename = "defaultCheckPort")]
+    pub(crate) check_port: Lenient<u64>,
     pub(crate) metadata: Lenient<JsonObject>,
 }
 
@@ -167,12 +169,6 @@ pub(crate) struct ClusterDetailV3 {
     pub(crate) use_instance_port_for_check: Value,
     #[serde(default)]
     pub(crate) metadata: Value,
-}
-
-/// The part of a health check that Rollcall does not support.
-#[derive(Deserialize)]
-pub(crate) struct CheckerHeaders {
-    pub(crate) headers: LenientText,
 }
 
 /// A config entry in a list or a search.
