@@ -77,7 +77,13 @@ fn a_leaked_permit_locks_an_address_out() {
 
 #[test]
 fn without_probes_a_dead_instance_stays_healthy() {
-    worlds_with_keys_find(OmittedRule::InstancesProbed, "has the wrong health");
+    for rule in [
+        OmittedRule::InstancesProbed,
+        OmittedRule::HostNamesResolved,
+        OmittedRule::CheckPortsProbed,
+    ] {
+        worlds_with_keys_find(rule, "has the wrong health");
+    }
 }
 
 fn seeds_with_queriers() -> impl Iterator<Item = u64> {

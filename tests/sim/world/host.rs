@@ -16,7 +16,7 @@ use rollcall_core::config_store::ConfigListeners;
 use rollcall_core::engine::{ClientEffect, Engine, FederationEffect};
 use rollcall_core::leases::LeaseMessage;
 use rollcall_core::persistent::ListingEffect;
-use rollcall_core::session::Event;
+use rollcall_core::session::{CenterListState, Event};
 use rollcall_core::virtual_connections::VirtualConnections;
 use rollcall_core::worker::{
     ChannelInput, ClientBacklog, ClientIo, CoreParts, CoreReport, CoreSample, NodeIo, ProbeEvent,
@@ -28,7 +28,7 @@ use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, NodeId};
 use super::channels::SlowChannel;
 use super::clients::fleet::VirtualSockets;
 use super::cores::{ClientInput, SimCore};
-use super::faults::omissions::CoreObserver;
+use super::faults::omissions::{CoreObserver, OmittedRule};
 use super::faults::slow_cores::{DECODE_WORK, INPUT_WORK};
 use super::nodes::SimWorld;
 
@@ -103,6 +103,12 @@ impl CoreParts for SimHost<'_> {
             WorkerEffect::Redirect { id, host, .. } => self.world.redirect(node, id, host),
             WorkerEffect::Listing(ListingEffect::Probe(probe)) => {
                 self.world.start_probe(node, core, probe)
+            }
+            WorkerEffect::Listing(ListingEffect::Resolve(host)) => {
+                self.world.resolve_host(node, core, host)
+            }
+            WorkerEffect::Federation(FederationEffect::Seek(center, service)) => {
+                self.world.seek_remote_list(node, core, center, service)
             }
             WorkerEffect::FetchProbePolicy => self.world.send_probe_policy(node, core),
             WorkerEffect::MalformedLease(from) => panic!("a malformed message from {from:?}"),
@@ -316,9 +322,13 @@ impl NodeIo for SimHost<'_> {
     }
 
     fn poll_federation(&mut self) -> bool {
+        let hides_unseen = self.world.omitted == Some(OmittedRule::UnseenListsMarked);
         let SimCore { follower, engine, .. } = self.state_mut();
         let has_lists = follower.has_lists();
-        while let Some(list) = follower.next_list() {
+        while let Some(mut list) = follower.next_list() {
+            if hides_unseen && list.state == CenterListState::Unseen {
+                list.state = CenterListState::LastKnown;
+            }
             engine.enqueue(Event::FromCenter(list));
         }
         has_lists

@@ -133,6 +133,14 @@ pub(crate) enum OmittedRule {
     PermitsReleased,
     /// No probe of a persistent instance finishes.
     InstancesProbed,
+    /// No lookup of an instance's host name finishes.
+    HostNamesResolved,
+    /// A probe goes to the port of its instance, whichever port its check names.
+    CheckPortsProbed,
+    /// A remote list that was never received counts as an empty one.
+    UnseenListsMarked,
+    /// No node asks the others for a remote list that it lacks.
+    RemoteListsSought,
 }
 
 /// Omits the rules that hold inside an engine, and prints the engine's events if the run is traced.
