@@ -474,6 +474,7 @@ fn route_session_effect(
         Effect::Follow { center, data_info_id } => {
             output.federation.push(FederationEffect::Follow { center, data_info_id })
         }
+        Effect::Seek(center, id) => output.federation.push(FederationEffect::Seek(center, id)),
         Effect::Unfollow { center, data_info_id } => {
             output.federation.push(FederationEffect::Unfollow { center, data_info_id })
         }

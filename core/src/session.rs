@@ -55,7 +55,7 @@ use service_side::{ServiceHandler, ServiceSide};
 
 pub use connection_side::{connections, pushes, queries};
 pub use core_message::ClosedBy;
-pub use event::{CenterList, Effect, Event};
+pub use event::{CenterList, CenterListState, Effect, Event, ListFinding, SoughtList};
 pub use identity::SessionIdentity;
 pub use options::{EmptyStart, Pacing, SessionOptions};
 pub use refusal::{RefusalReason, RefusedRegistration};
@@ -583,6 +583,7 @@ impl Machine for Session {
             Event::Linked(node) => self.services(now, out).on_reconnected(node),
             Event::LinkedFrom(sender) => self.services(now, out).on_linked_from(sender),
             Event::FromCenter(list) => self.services(now, out).on_center_list(list),
+            Event::Sought(list) => self.services(now, out).on_sought_list(*list),
             Event::Congested { core, is_full } => self.service_side.on_congestion(core, is_full),
             Event::OutboxFull { core, is_full } => side.set_outbox_full(core, is_full),
             Event::Meta(command) => self.on_meta_command(now, command, out),

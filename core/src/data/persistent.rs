@@ -312,7 +312,7 @@ fn next_claim<T: Topology>(
     health: Option<bool>,
 ) -> Option<Publisher> {
     let newest = datum.and_then(|it| newest_claim(it, id));
-    let inherited = newest.filter(|it| registered.can_be_probed && it.boxes != registered.boxes);
+    let inherited = newest.filter(|it| it.boxes != registered.boxes);
     let health = health.or_else(|| health_of(inherited?));
     let mut claim = claim_for(id, registered, health.unwrap_or(registered.is_healthy));
     claim.precedence = Precedence::unversioned_at(now.wall_ms);

@@ -87,7 +87,9 @@ pub enum FederationEffect {
         center: Name,
         data_info_id: DataInfoId,
     },
-    /// End that subscription.
+    /// Search this cluster for the list of a service in this remote data center.
+    Seek(Name, DataInfoId),
+    /// End a subscription in a remote data center.
     Unfollow {
         /// The remote data center.
         center: Name,

@@ -13,6 +13,7 @@ use rollcall_meta_core::{MetaCommand, MetaState};
 use rollcall_protocol::model::boxes::Boxes;
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId};
+use rollcall_protocol::model::publisher::Publisher;
 use rollcall_protocol::model::version::DatumVersion;
 
 use super::core_message::{Barrier, BarrierResult, ClosedBy, CoreMessage, RequestOrigin};
@@ -81,6 +82,8 @@ pub enum Event {
     },
     /// A provider list from another data center.
     FromCenter(CenterList),
+    /// The result of an [`Effect::Seek`].
+    Sought(Box<SoughtList>),
     /// A newer slot table. The core's data shard must receive it before the session.
     Table(Arc<SlotTable>),
     /// This core's link to a node was established. Its earlier messages to that node may be lost.
@@ -130,8 +133,40 @@ pub struct CenterList {
     /// The Nacos instances by zone, if the data center keeps them out of `zones`. Bolt subscribers
     /// must not get them.
     pub nacos_zones: Option<Vec<(String, Boxes)>>,
-    /// False if the list is refused or stale.
-    pub is_current: bool,
+    pub state: CenterListState,
+}
+
+/// What a follower knows of a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CenterListState {
+    Current,
+    /// It was received, and may have changed since.
+    LastKnown,
+    /// It was never received, so its lack of instances means nothing.
+    Unseen,
+    /// It was never received, because the data center denies it or is the wrong cluster.
+    Refused,
+}
+
+/// The result of a search in this cluster for a remote list that this node lacks.
+#[derive(Debug)]
+pub struct SoughtList {
+    pub center: Name,
+    pub service: DataInfoId,
+    pub finding: ListFinding,
+}
+
+/// What this cluster knows of a service in another data center.
+#[derive(Clone, Debug)]
+pub enum ListFinding {
+    /// The consumers of another node get these instances.
+    Served(Vec<Arc<Publisher>>),
+    /// No node serves it. The last known names of the data center include it.
+    Named,
+    /// They do not.
+    NotNamed,
+    /// They are unknown too.
+    Nothing,
 }
 
 impl CenterList {
@@ -210,6 +245,8 @@ pub enum Effect {
         center: Name,
         data_info_id: DataInfoId,
     },
+    /// Search this cluster for the list of a service in this data center.
+    Seek(Name, DataInfoId),
     /// Send the resync of a slot to this core's shard.
     Resync {
         slot: Slot,

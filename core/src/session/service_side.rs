@@ -43,13 +43,13 @@ use rollcall_protocol::support::tables::Seed;
 use super::connection_side::ConnectionSide;
 use super::context::SessionContext;
 use super::core_message::{CoreMessage, Fallback, ToHome, ToSocket};
-use super::event::{CenterList, Effect};
+use super::event::{CenterList, CenterListState, Effect};
 use crate::data::Data;
 use crate::limits;
 use crate::query::topic::Projection;
 use cluster::{PeerInput, SessionCluster, SessionClusterHandler};
 use degraded::{DegradedHandler, WantedCopy};
-use interests::{Interests, ListRules, RemoteList};
+use interests::{CenterNews, Interests, ListRules, RemoteList};
 use refreshes::RefreshHandler;
 pub(super) use state::ServiceSide;
 
@@ -190,11 +190,16 @@ impl ServiceHandler<'_> {
     }
 
     pub(super) fn on_center_list(&mut self, list: CenterList) {
-        let CenterList { center, data_info_id, version, zones, nacos_zones, is_current } = list;
+        let CenterList { center, data_info_id, version, zones, nacos_zones, state } = list;
         let publishers = centers::zone_publishers(self.now, zones);
         let nacos_publishers = nacos_zones.map(|it| centers::zone_publishers(self.now, it));
+        let is_current = state == CenterListState::Current;
         let list = RemoteList { version, is_current, publishers, nacos_publishers };
-        self.side.interests.on_remote_list(&center, &data_info_id, &list);
+        let news = match state {
+            CenterListState::Current | CenterListState::LastKnown => CenterNews::List(&list),
+            CenterListState::Unseen | CenterListState::Refused => CenterNews::NoList(state),
+        };
+        self.side.interests.on_center_news(&center, &data_info_id, news);
         if !self.side.centers.is_watched(&center, &data_info_id) {
             return self.unfollow_if_unused(center, data_info_id);
         }
@@ -506,6 +511,9 @@ impl ServiceHandler<'_> {
                 }
                 interests::InterestAction::Unfollow(center, id) => {
                     self.unfollow_if_unused(center, id)
+                }
+                interests::InterestAction::Seek(center, id) => {
+                    self.out.push(Effect::Seek(center, id))
                 }
                 interests::InterestAction::RenewForFailover(id) => self.renew_for_failover(&id),
                 interests::InterestAction::FailoverChanged(id, center) => {

@@ -20,13 +20,17 @@ pub async fn probe_tcp(address: SocketAddr, timeout: Duration) -> ProbeResult {
     connected.map_or_else(|error| probe_failure(&error), |_| ProbeResult::Passed)
 }
 
-/// Sends a GET of `path`, and judges its status. Redirects are not followed.
+/// Sends a GET of `path` with the header `Host: host`, and judges its status. Redirects are not followed.
 ///
 /// The request is made for a client, so it is marked as forwarded: a server that trusts its own
 /// host, as the admin ports do, must not trust it.
-pub async fn probe_http(address: SocketAddr, path: &str, timeout: Duration) -> ProbeResult {
-    let request =
-        format!("GET {path} HTTP/1.0\r\nHost: {address}\r\nForwarded: for=unknown\r\n\r\n");
+pub async fn probe_http(
+    address: SocketAddr,
+    host: &str,
+    path: &str,
+    timeout: Duration,
+) -> ProbeResult {
+    let request = format!("GET {path} HTTP/1.0\r\nHost: {host}\r\nForwarded: for=unknown\r\n\r\n");
     let exchange = async {
         let connection = OutboundConnection::connect(&address.to_string(), timeout).await?;
         connection.write_all(request.as_bytes()).await?;

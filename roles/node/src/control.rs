@@ -159,6 +159,10 @@ impl Control {
         rt::spawn(Rc::clone(self).announce_ready());
         rt::spawn(Rc::clone(self).sweep_config_history());
         rt::spawn(Rc::clone(self).raise_format());
+        if self.facts.roles.session {
+            let this = Rc::clone(self);
+            rt::spawn(async move { this.remote_names.keep_known(this.clone()).await });
+        }
         let mut stop = None;
         let mut drained = 0;
         let mut cpu_wait = CpuWaitMeter::of_this_thread();

@@ -17,7 +17,6 @@ fn a_late_removal_spares_the_next_registration_that_a_home_has_published() {
             zone: "z".into(),
             has_own_zone: false,
             is_healthy: true,
-            can_be_probed: true,
         };
         shard.data.change_persistent(shard.now, &key, InstanceChange::Registered(registered));
         shard.put(Publisher {

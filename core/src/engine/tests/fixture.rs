@@ -92,6 +92,8 @@ pub(crate) struct TestEngines {
     pub(crate) ended_overrides: Vec<Ending>,
     /// The subscriptions in other data centers.
     pub(crate) followed: BTreeSet<(Name, DataInfoId)>,
+    /// The remote lists that the other nodes were asked for.
+    pub(crate) sought: BTreeSet<(Name, DataInfoId)>,
     pub(crate) to_owners: Vec<ToData>,
     /// The number of bodies sent between cores.
     pub(crate) bodies_sent: usize,
@@ -203,6 +205,7 @@ impl TestEngines {
             resumed: Vec::new(),
             ended_overrides: Vec::new(),
             followed: BTreeSet::new(),
+            sought: BTreeSet::new(),
             to_owners: Vec::new(),
             bodies_sent: 0,
             push_bytes: 0,
@@ -347,6 +350,7 @@ impl TestEngines {
                 FederationEffect::Follow { center, data_info_id } => {
                     self.followed.insert((center, data_info_id))
                 }
+                FederationEffect::Seek(center, id) => self.sought.insert((center, id)),
                 FederationEffect::Unfollow { center, data_info_id } => {
                     self.followed.remove(&(center, data_info_id))
                 }

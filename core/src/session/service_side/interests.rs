@@ -6,6 +6,7 @@
 //! projection, however many subscribers and cores wait for it.
 
 mod body_cache;
+mod candidate;
 mod encoder;
 mod entries;
 mod failover;
@@ -39,8 +40,9 @@ use crate::query::topic::Projection;
 use crate::session::core_message::ToSocket;
 use crate::session::options::SessionOptions;
 use body_cache::BodyCache;
+pub(super) use candidate::{Audience, CenterNews, RemoteList};
 pub(super) use encoder::{ListRules, encode_list, encode_remote_list};
-pub(super) use failover::{Audience, FailoverWaits, RemoteList};
+pub(super) use failover::{AvailabilityCheck, FailoverWaits, StandIn};
 use idle::{Expiry, IdleServices};
 pub(super) use pace::WaitingRead;
 pub(super) use queried::QueriedList;
@@ -57,6 +59,8 @@ pub(super) enum InterestAction {
     /// A failover needs the list of a service in this data center.
     Follow(Name, DataInfoId),
     Unfollow(Name, DataInfoId),
+    /// That list has not arrived, and another node may have it.
+    Seek(Name, DataInfoId),
     /// The remote instances of a service have changed, so its lists need a higher version.
     RenewForFailover(DataInfoId),
     /// A service uses this data center, or the local one again.
@@ -523,7 +527,9 @@ impl Interests {
             if self.idle.has_room()
                 && let Some(watched) = self.watched.get_mut(&data_info_id)
                 && watched.shown().is_some()
-                && (watched.overlay.is_some() || is_degraded(&data_info_id))
+                && (watched.overlay.is_some()
+                    || is_degraded(&data_info_id)
+                    || watched.failover.as_ref().is_some_and(|it| it.serves_last_known()))
             {
                 self.idle.insert(now, data_info_id, watched);
                 continue;

@@ -7,6 +7,7 @@ use rollcall_protocol::model::names::{DataInfoId, Name};
 use rollcall_protocol::model::publisher::Publisher;
 
 use super::interests::Interests;
+use super::pinned::PinnedLists;
 use super::registrations::SessionRegistrations;
 use super::service_index::merged;
 use crate::limits;
@@ -20,15 +21,17 @@ use crate::query::{
 pub(in crate::session) struct ServiceQueries<'a> {
     pub(super) registrations: &'a SessionRegistrations,
     pub(super) interests: &'a Interests,
+    pub(super) pinned: &'a PinnedLists,
 }
 
 impl<'a> ServiceQueries<'a> {
-    /// The data center that a service has failed over to, and its instances there.
+    /// The data center that a service has failed over to, and the instances there that its consumers get.
     pub(in crate::session) fn failover_of(
         &self,
         service: &DataInfoId,
     ) -> Option<(&'a Name, &'a [Arc<Publisher>])> {
-        self.interests.substitute_in_use(service).map(|it| (&it.center, &*it.publishers))
+        let current = self.interests.substitute_in_use(service);
+        self.pinned.failover_of(service).or(current.map(|it| (&it.center, &*it.publishers)))
     }
 
     /// The services that have failed over, each with its data center.

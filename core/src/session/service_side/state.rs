@@ -104,7 +104,11 @@ impl ServiceSide {
     }
 
     pub(in crate::session) fn queries(&self) -> ServiceQueries<'_> {
-        ServiceQueries { registrations: &self.registrations, interests: &self.interests }
+        ServiceQueries {
+            registrations: &self.registrations,
+            interests: &self.interests,
+            pinned: &self.pinned,
+        }
     }
 
     pub(in crate::session) fn prefetch(&self, events: &[Event]) {

@@ -9,7 +9,7 @@ use super::node::{DecodedPush, TestSessionNode, ZONE, service};
 use crate::limits;
 use crate::session::request::ClientRequest;
 use crate::session::response::ClientResponse;
-use crate::session::{CenterList, ClosedBy, Event};
+use crate::session::{CenterList, CenterListState, ClosedBy, Event};
 
 const OWN: &str = rollcall_protocol::model::names::DEFAULT_DATA_CENTER;
 
@@ -42,7 +42,7 @@ fn node_with(cores: u16, centers: &[&str]) -> TestSessionNode {
 fn deliver_list(node: &mut TestSessionNode, center: &str, id: &str, version: u64, texts: &[&str]) {
     let home = node.session(0).home(&service(id));
     let list = CenterList {
-        is_current: true,
+        state: CenterListState::Current,
         nacos_zones: None,
         center: center.into(),
         data_info_id: service(id),

@@ -7,6 +7,7 @@ use rollcall_core::access::{Caller, Guard};
 use rollcall_core::config_store::{ConfigOutcome, ListenSelection, ListenStatus};
 use rollcall_core::persistent::PersistentUpdate;
 use rollcall_core::persistent::probes::ClusterPorts;
+use rollcall_core::session::SoughtList;
 use rollcall_meta_core::auth::Rights;
 use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigEntry, ConfigKey, ConfigVersion, KeptAttributes, VersionPage, VersionQuery,
@@ -14,7 +15,7 @@ use rollcall_meta_core::config_store::{
 use rollcall_meta_core::overrides::{EffectiveInstance, OverrideChange};
 use rollcall_protocol::dns::{NameMatch, NameSearch};
 use rollcall_protocol::instance_text::InstanceAddress;
-use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::model::names::{DataInfoId, Name, NodeId};
 use rollcall_protocol::refusal::Refusal;
 use rollcall_protocol::support::transfer_memory::TransferReservation;
 
@@ -81,6 +82,8 @@ control_queries! {
     AskCatalog(request: Box<CatalogRequest>) -> Result<CatalogBody, ToolError>;
     /// Resolves DNS names to services, with one result for each name.
     ResolveNames(names: Vec<NameSearch>) -> Vec<NameMatch>;
+    /// Searches the cluster for the lists of services in other data centers.
+    SeekRemoteLists(sought: Vec<(Name, DataInfoId)>) -> Vec<SoughtList>;
     /// Changes a persistent instance or the settings of a service.
     WritePersistent(request: Box<PersistentRequest>) -> Result<(), Refusal>;
     /// Changes a config entry.

@@ -33,6 +33,10 @@ impl Control {
                 let node = Rc::clone(&self);
                 respond(dns_names::resolve(node, &self.remote_names, names).await?)
             }
+            ControlRequest::SeekRemoteLists(sought, respond) => {
+                let node = Rc::clone(&self);
+                respond(self.remote_names.seek(node, sought).await)
+            }
             ControlRequest::WritePersistent(request, respond) => {
                 respond(self.store(*request).await)
             }

@@ -78,6 +78,9 @@ impl CoreParts for CoreIo {
             WorkerEffect::Federation(FederationEffect::Follow { center, data_info_id }) => {
                 federation.subscribe(&center, data_info_id);
             }
+            WorkerEffect::Federation(FederationEffect::Seek(center, service)) => {
+                federation.search().seek(&apis.control, (center, service));
+            }
             WorkerEffect::Federation(FederationEffect::Unfollow { center, data_info_id }) => {
                 federation.unsubscribe(&center, &data_info_id);
             }

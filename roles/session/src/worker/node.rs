@@ -179,6 +179,9 @@ impl NodeIo for CoreIo {
         for list in self.frontends.federation.take_lists() {
             self.handler.engine.enqueue(session::Event::FromCenter(list));
         }
+        for list in self.frontends.federation.search().take_results() {
+            self.handler.engine.enqueue(session::Event::Sought(Box::new(list)));
+        }
         true
     }
 

@@ -185,6 +185,7 @@ impl Interests {
             let center = failover.in_use().map(|it| Name::clone(&it.center));
             actions.push(InterestAction::FailoverChanged(id.clone(), center));
         }
+        actions.extend(decision.sought.into_iter().map(|it| InterestAction::Seek(it, id.clone())));
         if let Some(at) = decision.repeats_at {
             // Bounded by the watched services: each adds the same time until that has come.
             self.resumed.insert((at, id.clone()));

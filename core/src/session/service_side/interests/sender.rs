@@ -12,9 +12,10 @@ use rollcall_protocol::sofa::packed;
 
 use super::InterestAction;
 use super::body_cache::BodyCache;
+use super::candidate::Audience;
 use super::encoder::{ListEncoder, ListRules, encode_remote_list};
 use super::entries::{ListEntries, Unfinished};
-use super::failover::{Audience, Failover};
+use super::failover::Failover;
 use super::pace::Pace;
 use super::ref_times::{RefTimes, is_nacos};
 use super::view::DatumView;

@@ -63,11 +63,17 @@ impl ToolHandler {
         Ok(NacosHttpResult::ok())
     }
 
-    /// Sets the health check of a cluster. Its metadata is not stored, and must not replace that of the service.
+    /// Sets the health check of a cluster. It can have no metadata, which must not replace that of the service either.
     pub(super) async fn edit_cluster(
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<NacosHttpResult, Refusal> {
+        let edit = SettingsEdit::from_form(request.form).map_err(malformed)?;
+        if edit.metadata.is_some_and(|it| !it.is_empty()) {
+            let message =
+                "unsupported metadata of a cluster: set it on the service or its instances";
+            return Err(malformed(message));
+        }
         let form = &request.form.clone().with("metadata", "");
         self.edit_service(&FormRequest { form, ..request.form_request() }).await
     }
