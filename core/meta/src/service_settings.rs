@@ -31,7 +31,7 @@ mod tests {
             metadata: BTreeMap::from([("a".to_owned(), "b".to_owned())]),
             checks: BTreeMap::from([(
                 "EAST".to_owned(),
-                InstanceCheck::Http { path: "/health".to_owned() },
+                InstanceCheck::Http { path: "/health".to_owned(), port: None },
             )]),
         };
         let mut operators = MetaState::default();

@@ -3,6 +3,7 @@
 //! Settings and slot tables arrive in the order of the Raft log. The listing is brought up to date before
 //! each table, so a new owner knows every instance that the previous one has listed.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use rollcall_cluster::history::Cause;
@@ -108,6 +109,11 @@ impl<O: Observer> PersistentHandler<'_, O> {
         self.update(|listing, core| listing.run_round(core.now, policy));
         let overfull = self.0.data.retry_persistent(self.0.now).cloned();
         self.0.persistent.listing.effects.extend(overfull.map(ListingEffect::NoRoom));
+    }
+
+    /// Takes the addresses of a host name. There are none if the lookup has failed.
+    pub fn on_resolved(&mut self, host: &str, addresses: Vec<IpAddr>) {
+        self.update(|listing, core| listing.on_resolved(core.now, host, addresses));
     }
 
     /// Records the result of a probe.

@@ -16,6 +16,14 @@ pub const NACOS_PERSISTENT_KEYS_PER_ADDRESS_MAX: usize = 8;
 pub const STORED_WRITE_STEPS_MAX: usize = 256;
 /// Interval between the rounds in which health probes start.
 pub const PROBE_ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the addresses of an instance's host name are used before it is looked up again.
+pub const PROBED_NAME_TTL: Duration = Duration::from_secs(10);
+/// How long they are kept after the last probe that needed them.
+pub const PROBED_NAME_IDLE_MAX: Duration = Duration::from_secs(600);
+/// Maximum number of those lookups that a core runs at a time. Each has a thread.
+pub const PROBED_NAME_LOOKUPS_MAX: usize = 4;
+/// Maximum number of addresses of one host name that are probed.
+pub const PROBED_NAME_ADDRESSES_MAX: usize = 4;
 /// Maximum number of log lines about persistent instances that are not probed or not published, per
 /// interval of refusal logs.
 pub const PROBE_LOG_LINES_MAX: u32 = 60;

@@ -22,8 +22,6 @@ pub(crate) struct RegisteredInstance {
     pub(crate) has_own_zone: bool,
     /// The health in its text.
     pub(crate) is_healthy: bool,
-    /// It has an IP address. An instance with a host name always has its registered health.
-    pub(crate) can_be_probed: bool,
 }
 
 /// What has happened to a persistent instance.

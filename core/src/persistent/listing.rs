@@ -4,7 +4,7 @@
 //! All instances are kept, whichever node owns them, so that a takeover decodes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::Bound;
 
 use rollcall_cluster::history::Cause;
@@ -24,7 +24,10 @@ use super::instances::{AddressRecords, InstanceRecord};
 use super::settings::SettingsRecord;
 use crate::access::Guard;
 use crate::limits;
-use crate::persistent::probes::{ProbeHealth, ProbePolicy, ProbeSchedule, ProbeShares, SkipReason};
+use crate::persistent::probes::{
+    HostNames, ProbeHealth, ProbePolicy, ProbeSchedule, ProbeShares, ProbeTarget, SkipReason,
+    WantedProbe,
+};
 
 const GROUPS: [&str; 2] = [PersistentInstance::STORAGE_GROUP, ServiceSettings::STORAGE_GROUP];
 
@@ -33,8 +36,10 @@ const GROUPS: [&str; 2] = [PersistentInstance::STORAGE_GROUP, ServiceSettings::S
 pub enum ListingEffect {
     /// Run a probe, and report its result.
     Probe(Probe),
-    /// Log that an instance of this service is not probed.
-    Skipped(DataInfoId, SocketAddr, SkipReason),
+    /// Look up the addresses of this host name, and report them.
+    Resolve(Box<str>),
+    /// Log that the instance of this service at this host and port is not probed.
+    Skipped(DataInfoId, String, SkipReason),
     /// Log that an instance of this service has become reachable, or unreachable.
     HealthChanged(DataInfoId, SocketAddr, bool),
     /// Log that the list of this service has no room for an instance.
@@ -47,6 +52,8 @@ pub struct Probe {
     id: DataInfoId,
     /// Where to connect.
     pub address: SocketAddr,
+    /// The same with the instance's host name, if it has one.
+    pub authority: String,
     /// The path of an HTTP probe. Without one, the probe only connects.
     pub path: Option<String>,
 }
@@ -95,6 +102,18 @@ pub(crate) struct PersistentListing {
     needs_review: bool,
     served_count: usize,
     schedule: ProbeSchedule<DataInfoId>,
+    host_names: HostNames,
+}
+
+/// What has become of a probe that was due.
+enum DueProbe {
+    Started,
+    /// It is due again in the next round, at the host of its target.
+    Postponed,
+    /// This node cannot run it, and the instance keeps its health.
+    Omitted,
+    /// No node may run it, so the instance has its registered health.
+    Forbidden,
 }
 
 #[derive(Debug)]
@@ -104,6 +123,7 @@ struct ListedInstance {
     is_served: bool,
     /// `None` unless this node is responsible for its probes.
     probes: Option<ProbeHealth>,
+    target: ProbeTarget,
     /// Why the last due probe was not run.
     skipped: Option<SkipReason>,
 }
@@ -184,28 +204,54 @@ impl PersistentListing {
         let Some(policy) = policy.filter(|_| !self.is_outdated()) else {
             return;
         };
+        let mut postponed = Vec::new();
         self.schedule.run_round(now, |id| {
             let Some(listed) = self.instances.get_mut(id) else {
                 return false;
             };
             let settings = self.settings.get(&listed.key.service);
-            let has_started = listed.on_due(id, settings, policy, &mut self.effects);
-            // An instance that no node may probe has its registered health.
-            if !has_started && !listed.is_local_to_another_node() {
-                listed.probes = Some(ProbeHealth::default());
-                let (is_healthy, cause) = (listed.instance().healthy, Cause::Registered);
-                self.changes.push((listed.key.clone(), InstanceChange::Health(is_healthy, cause)));
+            let resolve = |host: &str| self.host_names.addresses(now, host);
+            match listed.on_due(id, settings, policy, resolve, &mut self.effects) {
+                DueProbe::Started => return true,
+                DueProbe::Postponed => postponed.push((id.clone(), listed.target.host)),
+                DueProbe::Omitted => {}
+                DueProbe::Forbidden => {
+                    listed.probes = Some(ProbeHealth::default());
+                    let change =
+                        InstanceChange::Health(listed.instance().healthy, Cause::Registered);
+                    self.changes.push((listed.key.clone(), change));
+                }
             }
-            has_started
+            false
         });
+        postponed.into_iter().for_each(|(id, host)| self.schedule.insert(id, host, now));
+        self.host_names.sweep(now);
+        self.start_lookups();
+    }
+
+    /// Takes the addresses of a host name. There are none if the lookup has failed.
+    pub(crate) fn on_resolved(&mut self, now: Instant, host: &str, addresses: Vec<IpAddr>) {
+        self.host_names.on_resolved(now, host, addresses);
+        self.start_lookups();
+    }
+
+    fn start_lookups(&mut self) {
+        let hosts = std::iter::from_fn(|| self.host_names.next_lookup());
+        self.effects.extend(hosts.map(ListingEffect::Resolve));
     }
 
     /// Records the result of a probe.
     pub(crate) fn on_probed(&mut self, probe: &Probe, result: ProbeResult) {
         self.schedule.on_finished();
-        if let Some(listed) = self.instances.get_mut(&probe.id)
-            && let Some(is_healthy) = listed.probes.as_mut().and_then(|it| it.record(result))
-        {
+        let Some(listed) = self.instances.get_mut(&probe.id) else {
+            return;
+        };
+        let Some(health) = &mut listed.probes else {
+            return;
+        };
+        if !listed.target.on_result(result) {
+            self.schedule.insert(probe.id.clone(), listed.target.host, Instant::default());
+        } else if let Some(is_healthy) = health.record(result) {
             let cause = if is_healthy { Cause::ProbePassed } else { Cause::ProbeFailed };
             self.changes.push((listed.key.clone(), InstanceChange::Health(is_healthy, cause)));
         }
@@ -266,7 +312,6 @@ impl PersistentListing {
             zone: zone.map_or_else(|| Name::clone(&self.options.zone), Name::from),
             has_own_zone: zone.is_some(),
             is_healthy: instance.healthy,
-            can_be_probed: address_of(instance).is_some(),
         };
         self.changes.push((key.clone(), InstanceChange::Registered(registered)));
         if let Some(listed) = self.instances.get_mut(id).filter(|it| it.key == key) {
@@ -277,7 +322,9 @@ impl PersistentListing {
             return;
         }
         self.remove(id, Cause::Replaced);
-        let listed = ListedInstance { record, key, is_served: false, probes: None, skipped: None };
+        let target = ProbeTarget::new(&instance.ip);
+        let listed =
+            ListedInstance { record, key, is_served: false, probes: None, target, skipped: None };
         self.instances.insert(id.clone(), Box::new(listed));
     }
 
@@ -289,13 +336,12 @@ impl PersistentListing {
         self.served_count -= usize::from(listed.is_served);
         listed.is_served = core.serves(&listed.key.service);
         self.served_count += usize::from(listed.is_served);
-        let address = address_of(listed.instance());
-        match (address.filter(|_| listed.is_served), listed.probes) {
-            (Some(address), None) => {
+        match (listed.is_served, listed.probes) {
+            (true, None) => {
                 listed.probes = Some(ProbeHealth::default());
-                self.schedule.insert(id.clone(), address.ip().to_canonical(), core.now());
+                self.schedule.insert(id.clone(), listed.target.host, core.now());
             }
-            (None, Some(_)) => {
+            (false, Some(_)) => {
                 (listed.probes, listed.skipped) = (None, None);
                 self.schedule.remove(id);
                 self.changes.push((listed.key.clone(), InstanceChange::ProbesEnded));
@@ -327,54 +373,66 @@ impl ListedInstance {
         &self.record.persistent.instance
     }
 
-    /// Whether only a node on another host may probe it.
-    fn is_local_to_another_node(&self) -> bool {
-        let author = self.record.author.as_ref();
-        self.skipped == Some(SkipReason::NotLocal) && author.is_some_and(|it| it.local_to.is_some())
-    }
-
     fn has_changed_cluster(&self, meta: &MetaState) -> bool {
         let others = AddressRecords::in_other_clusters(&self.record.persistent, meta);
         let key_name = self.record.key_name();
         others.iter().any(|(_, it)| it.key_name() == key_name)
     }
 
-    /// Returns whether a probe starts.
+    /// `resolve` returns the addresses of a host, unless they are being looked up.
     fn on_due(
         &mut self,
         id: &DataInfoId,
         settings: Option<&SettingsRecord>,
         policy: &ProbePolicy,
+        resolve: impl FnOnce(&str) -> Option<Vec<IpAddr>>,
         effects: &mut Vec<ListingEffect>,
-    ) -> bool {
-        let Some(address) = address_of(self.instance()) else {
-            return false;
-        };
+    ) -> DueProbe {
         let authored = settings.and_then(|settings| settings.check_of(&self.record));
-        let is_wanted = authored.is_none_or(|it| it.check != InstanceCheck::None);
-        let local_to = self.record.author.as_ref().and_then(|it| it.local_to);
-        let skipped = policy.check(address, local_to).err().filter(|_| is_wanted);
-        if let Some(reason) = skipped.filter(|_| skipped != self.skipped) {
-            let service = self.key.service.clone();
-            effects.push(ListingEffect::Skipped(service, address, reason));
+        if authored.is_some_and(|it| it.check == InstanceCheck::None) {
+            self.skipped = None;
+            return DueProbe::Forbidden;
         }
-        self.skipped = skipped;
-        if !is_wanted || skipped.is_some() {
-            return false;
+        let instance = &self.record.persistent.instance;
+        let Some(addresses) = resolve(&instance.ip) else {
+            return DueProbe::Postponed;
+        };
+        let wanted = WantedProbe {
+            port: instance.port,
+            local_to: self.record.author.as_ref().and_then(|it| it.local_to),
+            check: authored.map(|it| (&it.check, it.author.local_to)),
+        };
+        let chosen = self.target.choose(&addresses, wanted, policy);
+        let skipped_before = std::mem::replace(&mut self.skipped, chosen.err());
+        let (address, path) = match chosen {
+            Ok(probe) => probe,
+            Err(reason) => {
+                if skipped_before != Some(reason) {
+                    let address = authority(&instance.ip, instance.port);
+                    effects.push(ListingEffect::Skipped(self.key.service.clone(), address, reason));
+                }
+                return match reason {
+                    // A node on another host may probe it.
+                    SkipReason::NotLocal if wanted.local_to.is_some() => DueProbe::Omitted,
+                    SkipReason::Unresolved => DueProbe::Omitted,
+                    _ => DueProbe::Forbidden,
+                };
+            }
+        };
+        // The limit on the probes of one host also applies to its names.
+        let host = address.ip().to_canonical();
+        if std::mem::replace(&mut self.target.host, host) != host {
+            return DueProbe::Postponed;
         }
-        // The author of a check chooses the request, and so needs the right to the address too.
-        let authored = authored.filter(|it| policy.check(address, it.author.local_to).is_ok());
-        let path = authored.and_then(|it| match &it.check {
-            InstanceCheck::Http { path } => Some(path.clone()),
-            InstanceCheck::Tcp | InstanceCheck::None => None,
-        });
-        let id = id.clone();
-        effects.push(ListingEffect::Probe(Probe { id, address, path }));
-        true
+        let (authority, path) = (authority(&instance.ip, address.port()), path.map(str::to_owned));
+        effects.push(ListingEffect::Probe(Probe { id: id.clone(), address, authority, path }));
+        DueProbe::Started
     }
 }
 
-/// Host names are not resolved, so an instance that has one is not probed.
-fn address_of(instance: &Instance) -> Option<SocketAddr> {
-    Some(SocketAddr::new(instance.ip.parse().ok()?, instance.port))
+fn authority(host: &str, port: u16) -> String {
+    match host.parse() {
+        Ok(ip) => SocketAddr::new(ip, port).to_string(),
+        Err(_) => format!("{host}:{port}"),
+    }
 }

@@ -1,5 +1,7 @@
 //! Tests the writer and the listing together, on one meta state.
 
+mod targets;
+
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -198,7 +200,7 @@ fn check(check: InstanceCheck) -> PersistentUpdate {
 
 fn http_check(path: &str) -> PersistentUpdate {
     let path = path.to_owned();
-    check(InstanceCheck::Http { path })
+    check(InstanceCheck::Http { path, port: None })
 }
 
 fn threshold(threshold: f64) -> PersistentUpdate {
@@ -328,7 +330,7 @@ fn a_check_applies_to_the_instances_of_its_key_unless_an_operator_set_it() {
     assert_eq!(node.write(&key("a"), &removal), Err(RefusalKind::Denied));
     let path = "/o".to_owned();
     let for_older_releases = node.core.meta.service_settings(&shop()).checks;
-    assert_eq!(for_older_releases["DEFAULT"], InstanceCheck::Http { path });
+    assert_eq!(for_older_releases["DEFAULT"], InstanceCheck::Http { path, port: None });
 }
 
 #[test]

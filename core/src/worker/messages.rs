@@ -1,6 +1,7 @@
 //! The messages that a data core exchanges with the control executor, other cores and other nodes.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -135,6 +136,8 @@ pub enum ChannelInput {
 pub enum ProbeEvent {
     /// A probe has finished.
     Finished(Probe, ProbeResult),
+    /// The lookup of a host name has ended with these addresses.
+    Resolved(Box<str>, Vec<IpAddr>),
     /// The policy that the machine has asked for, or `None` if it could not be fetched.
     Policy(Option<ProbePolicy>),
 }

@@ -75,6 +75,9 @@ impl ProbeRounds {
             ProbeEvent::Finished(probe, result) => {
                 host.engine_mut().persistent().on_probed(&probe, result)
             }
+            ProbeEvent::Resolved(name, addresses) => {
+                host.engine_mut().persistent().on_resolved(&name, addresses)
+            }
             ProbeEvent::Policy(policy) => {
                 self.policy = policy.map(|it| (it, host.uptime() + limits::NODE_PORTS_TTL));
                 self.run_round(host);

@@ -20,7 +20,7 @@ use crate::gateway::Gateway;
 pub(crate) struct InstanceProbes {
     gateway: Rc<Gateway>,
     control: Rc<ControlClient>,
-    /// The results for the worker. Bounded by the limit on running probes, and one policy.
+    /// The results for the worker. Bounded by the limits on running probes and lookups, and one policy.
     events: RefCell<Vec<ProbeEvent>>,
     networks: ProbeNetworks,
     skipped_log: LogLimiter,
@@ -64,6 +64,7 @@ impl InstanceProbes {
     pub(crate) fn perform(self: &Rc<Self>, effect: ListingEffect) {
         match effect {
             ListingEffect::Probe(probe) => rt::spawn(Rc::clone(self).probe(probe)),
+            ListingEffect::Resolve(host) => rt::spawn(Rc::clone(self).resolve(host)),
             ListingEffect::Skipped(service, address, reason) => {
                 if let Some(unsaid) = self.skipped_log.allow() {
                     let service = service.data_id();
@@ -84,10 +85,17 @@ impl InstanceProbes {
         }
     }
 
+    async fn resolve(self: Rc<Self>, host: Box<str>) {
+        let found = tcp_client::resolve(&format!("{host}:0")).await.unwrap_or_default();
+        self.report(ProbeEvent::Resolved(host, found.iter().map(|it| it.ip()).collect()));
+    }
+
     async fn probe(self: Rc<Self>, probe: Probe) {
         let timeout = limits::NACOS_HEALTH_CHECK_TIMEOUT;
         let result = match &probe.path {
-            Some(path) => tcp_client::probe_http(probe.address, path, timeout).await,
+            Some(path) => {
+                tcp_client::probe_http(probe.address, &probe.authority, path, timeout).await
+            }
             None => tcp_client::probe_tcp(probe.address, timeout).await,
         };
         self.report(ProbeEvent::Finished(probe, result));

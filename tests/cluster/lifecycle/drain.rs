@@ -180,8 +180,9 @@ fn a_stopping_node_is_not_offered_to_clients_and_is_no_home_for_nacos_instances(
     eventually("two servers are listed", || servers().json().as_array().map(Vec::len) == Some(2));
     let instances = "/nacos/v1/ns/instance";
     for port in 1..=16 {
-        // A host name gets no health checks.
-        let path = format!("{instances}?serviceName=shop&ip=host&port={port}&ephemeral=false");
+        // This host name gets no health checks.
+        let path =
+            format!("{instances}?serviceName=shop&ip=host.invalid&port={port}&ephemeral=false");
         let response = http::request(nodes[0].nacos(), "POST", &path, None);
         assert_eq!(response.body, "ok");
     }

@@ -109,7 +109,7 @@ fn a_session_node_joins_after_persistent_instances_have_grown_the_state_beyond_a
     }
     let (nacos, padding) = (meta.nacos(), "c".repeat(7_900));
     let store = |number: usize| {
-        // A host name is not probed.
+        // This host name has no address to probe.
         let form = format!(
             "serviceName=shop-{number}&ip=provider.invalid&port=80&ephemeral=false&metadata=padding%3D{padding}"
         );

@@ -12,7 +12,7 @@ use serde_json::{Value as Json, json};
 /// Object keys to which optional features of serde_json give a meaning, and text that looks like the JSON around it.
 const KEYS: [&str; 3] =
     ["$serde_json::private::RawValue", "$serde_json::private::Number", "\",\"hosts\":[]}"];
-/// A host name, so that the node does not run health checks against persistent instances.
+/// A host name without an address, so that the node does not run health checks against persistent instances.
 const HOST: &str = "provider.invalid";
 /// The naming APIs of Nacos 1, 2 and 3.
 const APIS: [&str; 3] = ["/nacos/v1/ns", "/nacos/v2/ns", "/nacos/v3/client/ns"];

@@ -63,7 +63,7 @@ fn searches_cover_all_nodes_groups_namespaces_and_protocols() {
     bolt.register_ok(&Registration::new("wanted", "two").subscribe("global"));
     let mut grpc = NacosGrpcClient::connect(nodes[1].nacos_grpc());
     grpc.register("pay", &json!({"ip": "10.0.0.2", "port": 80}));
-    let stored = "serviceName=shop&namespaceId=dev&ip=db.example&port=80&ephemeral=false";
+    let stored = "serviceName=shop&namespaceId=dev&ip=db.invalid&port=80&ephemeral=false";
     for (method, path) in [
         ("PUT", "/v1/services/shop/10.0.0.3:80?group=east&ttl=3600"),
         ("POST", &format!("/nacos/v1/ns/instance?{stored}")),
@@ -89,7 +89,7 @@ fn searches_cover_all_nodes_groups_namespaces_and_protocols() {
     let totals = json!({"services": 5, "publishers": 4, "subscribers": 1});
     assert_eq!(list["totals"], totals);
 
-    let values = ["10.0.0.1:12200", "10.0.0.3:80", "db.example:80"];
+    let values = ["10.0.0.1:12200", "10.0.0.3:80", "db.invalid:80"];
     let shown = wait_for_output(asked, "show shop", &values);
     assert!(shown.contains("shop --group east\n"), "{shown}");
     let shown = wait_for_json(asked, "show shop --group east --json", &[]);
@@ -118,7 +118,7 @@ fn assert_a_first_key_names_the_clients_of_all_nodes(nodes: &[Rollcall]) {
         "would cut off 4 clients",
         "node n0) loses its registration of shop, and 1 more",
         "node n1) loses its registration of pay",
-        "persistent instance db.example:80",
+        "persistent instance db.invalid:80",
     ];
     wait_for_output(asked, "access add-key first --dry-run", &cut_offs);
     let refusal = run(&nodes[0], "access add-key first").expect_err("the node has a client");

@@ -2,9 +2,11 @@
 //! are stored in the meta state.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU16;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::model::names::DataInfoId;
 
@@ -26,16 +28,22 @@ pub struct ServiceSettings {
 }
 
 /// A health check, which Nacos clients call `healthChecker`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "UPPERCASE")]
 pub enum InstanceCheck {
-    /// The instance's port accepts connections.
-    #[default]
-    Tcp,
+    /// The port accepts connections.
+    Tcp {
+        /// The port to check in place of the instance's.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        port: Option<NonZeroU16>,
+    },
     /// A request for `path` returns status 200.
     Http {
         /// The path, starting with a slash.
         path: String,
+        /// The port to check in place of the instance's.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        port: Option<NonZeroU16>,
     },
     /// No check: the instance has the health that its client set.
     None,
@@ -59,7 +67,11 @@ impl SettingsEdit {
             return Err("parameter protectThreshold must be a number from 0 to 1".to_owned());
         }
         let cluster = form.value("clusterName").unwrap_or(DEFAULT_CLUSTER);
-        let check = form.value("healthChecker").map(InstanceCheck::parse);
+        let port = check_port(form)?;
+        let check = form.value("healthChecker").map(|it| InstanceCheck::parse(it, port));
+        if port.is_some() && check.is_none() {
+            return Err("parameter checkPort requires healthChecker".to_owned());
+        }
         Ok(Self {
             protect_threshold,
             metadata: form.value("metadata").map(parse_metadata).transpose()?,
@@ -72,7 +84,7 @@ impl SettingsEdit {
         let pairs = self.metadata.iter().flatten();
         let of_metadata: usize = pairs.map(|(key, value)| key.len() + value.len()).sum();
         let of_check = match &self.check {
-            Some((cluster, InstanceCheck::Http { path })) => cluster.len() + path.len(),
+            Some((cluster, InstanceCheck::Http { path, .. })) => cluster.len() + path.len(),
             Some((cluster, _)) => cluster.len(),
             None => 0,
         };
@@ -80,23 +92,64 @@ impl SettingsEdit {
     }
 }
 
+/// The port that a request sets for the checks of a cluster, unless they use each instance's own.
+fn check_port(form: &Form) -> Result<Option<NonZeroU16>, String> {
+    let port = form.value("checkPort");
+    match form.boolean("useInstancePort4Check")? {
+        None if port.is_some() => {
+            Err("parameter checkPort requires useInstancePort4Check".to_owned())
+        }
+        None | Some(true) => Ok(None),
+        Some(false) => port.and_then(|it| it.parse().ok()).map(Some).ok_or_else(|| {
+            "parameter checkPort must be from 1 to 65535 if useInstancePort4Check is false"
+                .to_owned()
+        }),
+    }
+}
+
 impl InstanceCheck {
+    /// The check of a cluster that has none.
+    pub const DEFAULT: Self = Self::Tcp { port: None };
+
+    /// The port to check in place of the instance's.
+    pub fn port(&self) -> Option<NonZeroU16> {
+        match *self {
+            Self::Tcp { port } | Self::Http { port, .. } => port,
+            Self::None => None,
+        }
+    }
+
     /// Parses a `healthChecker` parameter, such as `{"type":"HTTP","path":"/health"}`.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str, port: Option<NonZeroU16>) -> Result<Self, String> {
         #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase")]
         struct Checker {
             r#type: String,
             #[serde(default)]
             path: String,
+            #[serde(default)]
+            headers: Value,
+            #[serde(default)]
+            expected_response_code: Value,
         }
         let checker: Checker = serde_json::from_str(text)
             .map_err(|error| format!("invalid healthChecker: {error}"))?;
         let is_path =
             checker.path.starts_with('/') && checker.path.bytes().all(|it| it.is_ascii_graphic());
+        let has_headers = !checker.headers.is_null() && checker.headers != "";
+        let status = &checker.expected_response_code;
         match checker.r#type.to_ascii_uppercase().as_str() {
-            "TCP" => Ok(Self::Tcp),
+            "TCP" => Ok(Self::Tcp { port }),
             "NONE" => Ok(Self::None),
-            "HTTP" if is_path => Ok(Self::Http { path: checker.path }),
+            // They could give the request of a client the trust that a server has in this node.
+            "HTTP" if has_headers => {
+                Err("unsupported healthChecker headers: a probe sends none".to_owned())
+            }
+            "HTTP" if !status.is_null() && *status != 200 && *status != "200" => {
+                Err("unsupported healthChecker expectedResponseCode: a probe expects 200"
+                    .to_owned())
+            }
+            "HTTP" if is_path => Ok(Self::Http { path: checker.path, port }),
             "HTTP" => Err(format!(
                 "invalid healthChecker path {:?}: expected a path that starts with / and has only visible ASCII characters",
                 checker.path
@@ -141,20 +194,26 @@ mod tests {
 
     #[test]
     fn parameters_change_the_settings() {
-        let checker = r#"{"type":"Http","path":"/health?a=b","headers":""}"#;
+        let checker =
+            r#"{"type":"Http","path":"/health?a=b","headers":"","expectedResponseCode":200}"#;
 
         let edit = parse(&[
             ("protectThreshold", "0.5"),
             ("metadata", "a=b"),
             ("clusterName", "EAST"),
             ("healthChecker", checker),
+            ("checkPort", "81"),
+            ("useInstancePort4Check", "false"),
         ]);
 
         let path = "/health?a=b".to_owned();
         let expected = SettingsEdit {
             protect_threshold: Some(0.5),
             metadata: Some([("a".to_owned(), "b".to_owned())].into()),
-            check: Some(("EAST".to_owned(), InstanceCheck::Http { path })),
+            check: Some((
+                "EAST".to_owned(),
+                InstanceCheck::Http { path, port: NonZeroU16::new(81) },
+            )),
         };
         assert_eq!(edit, Ok(expected));
         for wrong in [
@@ -165,6 +224,10 @@ mod tests {
             // This path would inject a header line.
             ("healthChecker", r#"{"type":"HTTP","path":"/ HTTP/1.0\r\nX: y"}"#),
             ("healthChecker", r#"{"type":"HTTP"}"#),
+            ("healthChecker", r#"{"type":"HTTP","path":"/","headers":"a:b"}"#),
+            ("healthChecker", r#"{"type":"HTTP","path":"/","expectedResponseCode":204}"#),
+            ("checkPort", "81"),
+            ("useInstancePort4Check", "false"),
         ] {
             assert!(parse(&[wrong]).is_err(), "{wrong:?}");
         }

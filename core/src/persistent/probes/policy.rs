@@ -34,6 +34,9 @@ pub enum SkipReason {
     /// The operator has restricted probes to other networks.
     #[error("it is outside [nacos] probe_networks")]
     OutsideNetworks,
+    /// This node has never found an address of the target. Consumers may use other name servers.
+    #[error("its host name has no address")]
+    Unresolved,
 }
 
 /// The rules for the probes of one node.

@@ -38,7 +38,7 @@ fn registrations_that_nacos_refuses_are_refused_unless_the_check_is_off() {
     let lenient = Rollcall::with(lenient.set("nacos.check_names", false));
     let strict = node(1);
     let register = |node: &Rollcall, query: &str| {
-        let path = format!("{INSTANCE}?{query}&serviceName=shop&ip=a&port=80");
+        let path = format!("{INSTANCE}?{query}&serviceName=shop&ip=a.invalid&port=80");
         http::request(node.nacos(), "POST", &path, None).status
     };
 

@@ -9,7 +9,7 @@ use super::node;
 
 const SHOP: [&str; 4] = ["--publish", "shop", "--subscribe", "shop"];
 
-/// An instance with a host name, which is not probed.
+/// An instance whose host name has no address to probe.
 fn instance(port: u16) -> String {
     format!("ip=provider.invalid&port={port}&ephemeral=false")
 }

@@ -1,6 +1,7 @@
 //! Health probes do not lend the node's trust. Every registered address is a mock or a node of the
 //! test.
 
+use std::fmt::Display;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex};
@@ -54,7 +55,7 @@ fn register(client: &HttpClient, address: SocketAddr) {
 }
 
 /// Waits until one of the nodes has decided against a probe of `address` for this reason.
-fn wait_until_skipped(nodes: &[Rollcall], address: SocketAddr, reason: &str) {
+fn wait_until_skipped(nodes: &[Rollcall], address: impl Display, reason: &str) {
     eventually(&format!("{address} is skipped"), || {
         let logs = nodes.iter();
         let mut lines = logs.flat_map(|node| node.logged("persistent instance is not probed"));
@@ -152,4 +153,23 @@ fn a_setting_restricts_probes_to_networks() {
     wait_until_skipped(&nodes, outside.address, "probe_networks");
     inside.first_probe();
     assert_eq!(outside.requests(), [""; 0]);
+}
+
+#[test]
+fn a_host_name_is_probed_at_the_port_of_its_check_under_the_rules_for_addresses() {
+    let nodes = [node(1)];
+    let (local, checked) = (HttpClient::new(&nodes[0]), Provider::start(Ipv4Addr::LOCALHOST));
+    let port = checked.address.port();
+    let check = format!("{HTTP_CHECK}&checkPort={port}&useInstancePort4Check=false");
+    local.ok("PUT", "cluster", &check);
+
+    local.clone().remote().ok("POST", "instance", "ip=localhost&port=1&ephemeral=false");
+    local.ok("POST", "instance", "ip=localhost&port=2&ephemeral=false");
+
+    let probe = checked.first_probe();
+    assert!(
+        probe.starts_with(&format!("GET /chosen HTTP/1.0\nHost: localhost:{port}\n")),
+        "{probe}"
+    );
+    wait_until_skipped(&nodes, "localhost:1", "loopback");
 }

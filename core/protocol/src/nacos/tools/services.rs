@@ -123,8 +123,8 @@ impl ServiceView<'_> {
                 "name": name,
                 "healthChecker": self.checker(name),
                 "defaultPort": UNUSED_PORT,
-                "defaultCheckPort": UNUSED_PORT,
-                "useIPPort4Check": true,
+                "defaultCheckPort": self.check_port(name).unwrap_or(UNUSED_PORT),
+                "useIPPort4Check": self.check_port(name).is_none(),
                 "metadata": {},
             })
         });
@@ -136,8 +136,8 @@ impl ServiceView<'_> {
         let mut cluster =
             json!({"clusterName": name, "healthChecker": checker, "metadata": {}, "hosts": null});
         if api == ToolApi::V3 {
-            cluster["healthyCheckPort"] = UNUSED_PORT.into();
-            cluster["useInstancePortForCheck"] = true.into();
+            cluster["healthyCheckPort"] = self.check_port(name).unwrap_or(UNUSED_PORT).into();
+            cluster["useInstancePortForCheck"] = self.check_port(name).is_none().into();
         }
         cluster
     }
@@ -169,26 +169,31 @@ impl ServiceView<'_> {
     }
 
     fn checker(&self, cluster: &str) -> Value {
-        checker(self.settings.checks.get(cluster).unwrap_or(&InstanceCheck::Tcp))
+        checker(self.settings.checks.get(cluster).unwrap_or(&InstanceCheck::DEFAULT))
+    }
+
+    fn check_port(&self, cluster: &str) -> Option<u16> {
+        Some(self.settings.checks.get(cluster)?.port()?.get())
     }
 }
 
 fn checker(check: &InstanceCheck) -> Value {
-    let mut checker = json!(check);
-    if matches!(check, InstanceCheck::Http { .. }) {
-        checker["headers"] = "".into();
-        checker["expectedResponseCode"] = 200.into();
+    match check {
+        InstanceCheck::Tcp { .. } => json!({"type": "TCP"}),
+        InstanceCheck::Http { path, .. } => {
+            json!({"type": "HTTP", "path": path, "headers": "", "expectedResponseCode": 200})
+        }
+        InstanceCheck::None => json!({"type": "NONE"}),
     }
-    checker
 }
 
 /// The supported health checkers, by type.
 pub fn checkers() -> Value {
     let path = String::new();
     json!({
-        "HTTP": checker(&InstanceCheck::Http { path }),
+        "HTTP": checker(&InstanceCheck::Http { path, port: None }),
         "NONE": checker(&InstanceCheck::None),
-        "TCP": checker(&InstanceCheck::Tcp),
+        "TCP": checker(&InstanceCheck::DEFAULT),
     })
 }
 
