@@ -309,7 +309,9 @@ impl<R> DnsServer<R> {
         };
         match self.look_up(now, access, arrival.client, &question)? {
             Ok(records) => self.answer(arrival, &question, &records, out),
-            Err(refusal) if refusal.kind == RefusalKind::TooLarge => {
+            Err(refusal)
+                if matches!(refusal.kind, RefusalKind::TooLarge | RefusalKind::Unavailable) =>
+            {
                 self.fail(arrival, bytes, refusal, out)
             }
             Err(refusal) => self.deny(arrival, question.echo, refusal, out),
@@ -344,6 +346,10 @@ impl<R> DnsServer<R> {
             Resolution::TooLarge => {
                 let reason = "the list of this service exceeds [session] list_bytes_max";
                 Err(Refusal::new(RefusalKind::TooLarge, reason))
+            }
+            Resolution::Uncertain if !is_always_present => {
+                let reason = "another data center may have the name, and is unreachable";
+                Err(Refusal::new(RefusalKind::Unavailable, reason))
             }
             Resolution::NoName if !is_always_present => Ok(NameRecords::NoName),
             Resolution::Denied(refusal) if !is_always_present => Err(refusal),

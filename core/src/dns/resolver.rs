@@ -45,6 +45,8 @@ pub(super) enum Resolution {
     /// The name exists, but has no records.
     NoRecords,
     NoName,
+    /// This cluster lacks the name, and another data center cannot be asked.
+    Uncertain,
     /// The client may not see a service with this name. Whether one exists makes no difference.
     Denied(Refusal),
     /// The service's list is too large for the session to send.
@@ -93,7 +95,7 @@ impl Resolver {
             match self.resolve_reading(lookup, name) {
                 Resolution::Service(_) if name.is_parent => negative = Some(Resolution::NoRecords),
                 Resolution::NoRecords => negative = Some(Resolution::NoRecords),
-                missing @ (Resolution::NoName | Resolution::Denied(_)) => {
+                missing @ (Resolution::NoName | Resolution::Uncertain | Resolution::Denied(_)) => {
                     negative = negative.or(Some(missing))
                 }
                 found => return found,
@@ -113,6 +115,7 @@ impl Resolver {
         let is_visible = |service: &DataInfoId| (lookup.access)(service).is_ok();
         let cached = self.matches.get_mut(&search).map(|it| &*it);
         let age = cached.map_or(Duration::MAX, |it| now.since(it.searched_at));
+        let is_incomplete = cached.is_some_and(|it| it.found.is_incomplete);
         let service = cached.and_then(|it| choose(name, &it.found, is_visible));
         // Only a recent search can tell that the exact spelling has no publishers. They may all be
         // disabled, and then another spelling must not stand in.
@@ -152,6 +155,7 @@ impl Resolver {
         match denial {
             _ if is_present => Resolution::NoRecords,
             Some(denial) => Resolution::Denied(denial),
+            None if is_incomplete => Resolution::Uncertain,
             None => Resolution::NoName,
         }
     }

@@ -26,6 +26,7 @@ use rollcall_protocol::support::budget::ConsumerShare;
 use super::cause::{Cause, Problem};
 use super::content::{ListContent, ListSource, SourceRelation, VersionRule};
 use crate::limits;
+use crate::session::CenterListState;
 
 const UNKNOWN: DatumVersion = DatumVersion::UNKNOWN;
 
@@ -105,12 +106,16 @@ impl FollowedList {
     }
 
     /// `None` until the first answer or failure.
-    pub(super) fn is_current(&self) -> Option<bool> {
-        match self.state {
-            ListState::Requested => None,
-            ListState::Current | ListState::Rechecked => Some(true),
-            ListState::Failed(_) => Some(false),
-        }
+    pub(super) fn reported_state(&self) -> Option<CenterListState> {
+        Some(match &self.state {
+            ListState::Requested => return None,
+            ListState::Current | ListState::Rechecked => CenterListState::Current,
+            ListState::Failed(_) if self.source.is_some() => CenterListState::LastKnown,
+            ListState::Failed(it) if it.cause.is_refusal() && it.cause != Cause::NoMemory => {
+                CenterListState::Refused
+            }
+            ListState::Failed(_) => CenterListState::Unseen,
+        })
     }
 
     pub(super) fn problem(&self) -> Option<&Problem> {

@@ -11,7 +11,7 @@ use rollcall_protocol::support::budget::ConsumerShare;
 
 use super::cause::{Cause, Problem};
 use super::list::{FollowedList, ListState};
-use crate::session::CenterList;
+use crate::session::{CenterList, CenterListState};
 
 /// The numbers of lists by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,7 +31,7 @@ struct IndexEntry {
     failed_since: Option<Instant>,
     bytes: usize,
     /// What the session knows of the list, apart from its content.
-    reported: Option<(DatumVersion, bool)>,
+    reported: Option<(DatumVersion, CenterListState)>,
 }
 
 impl IndexEntry {
@@ -39,7 +39,7 @@ impl IndexEntry {
         let cause = list.problem().map(|it| &it.cause);
         Self {
             counts: ListCounts {
-                current: (list.is_current() == Some(true)).into(),
+                current: (list.reported_state() == Some(CenterListState::Current)).into(),
                 refused: cause.is_some_and(Cause::is_refusal).into(),
                 stale: cause.is_some_and(|it| !it.is_refusal()).into(),
                 behind: (cause == Some(&Cause::Behind)).into(),
@@ -47,7 +47,7 @@ impl IndexEntry {
             due: list.due,
             failed_since: list.problem().map(|it| it.since),
             bytes: list.memory_bytes(),
-            reported: list.is_current().map(|is_current| (list.version, is_current)),
+            reported: list.reported_state().map(|state| (list.version, state)),
         }
     }
 }
@@ -96,7 +96,7 @@ impl FollowedLists {
     /// Adds a list. Returns false if it is followed already; it is then reported again.
     pub(super) fn insert(&mut self, now: Instant, service: &DataInfoId) -> bool {
         if let Some(list) = self.lists.get(service) {
-            self.changed.extend(list.is_current().map(|_| service.clone()));
+            self.changed.extend(list.reported_state().map(|_| service.clone()));
             return false;
         }
         let list = FollowedList::new(now);
@@ -178,7 +178,7 @@ impl FollowedLists {
             version: list.version,
             zones: content.zones,
             nacos_zones: content.nacos_zones,
-            is_current: list.is_current() == Some(true),
+            state: list.reported_state().unwrap_or(CenterListState::Unseen),
         })
     }
 

@@ -124,6 +124,10 @@ pub const CENTER_NAMES_TTL_FACTOR: u32 = 20;
 pub const CENTER_NAMES_TTL_MIN: Duration = Duration::from_millis(500);
 /// The longest such time.
 pub const CENTER_NAMES_TTL_MAX: Duration = Duration::from_secs(10);
+/// Without lookups, they are requested at this interval, so that they are known when a link fails.
+pub const CENTER_NAMES_IDLE_INTERVAL: Duration = Duration::from_secs(5);
+/// That interval is at least this many times as long as the last request took.
+pub const CENTER_NAMES_IDLE_FACTOR: u32 = 200;
 /// How long a lookup waits for those names. A DNS query waits twice as long.
 pub const CENTER_NAMES_WAIT: Duration = Duration::from_secs(1);
 /// Maximum total size of the names that are kept of one data center.

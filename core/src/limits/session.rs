@@ -40,6 +40,15 @@ pub const CENTER_CLOCK_LEAD_MAX: Duration = Duration::from_secs(24 * 3_600);
 pub const FAILOVER_ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The same for a known service without local instances. It allows for two addresses that do not respond.
 pub const FAILOVER_KNOWN_ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The other nodes are asked for a remote list that has not arrived after this time. It is also the
+/// first interval between such searches, which doubles.
+pub const FAILOVER_SEARCH_INTERVAL_MIN: Duration = Duration::from_millis(250);
+/// The longest such interval.
+pub const FAILOVER_SEARCH_INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// How long a list that cannot wait for the other data center waits for those searches.
+pub const FAILOVER_SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum number of lists that a core searches for at a time.
+pub const FAILOVER_SEARCH_LISTS_MAX: usize = 32;
 /// Maximum number of addresses that are tried before a data center counts as unreachable.
 pub const CENTER_ATTEMPTS_MAX: usize = 3;
 /// A list with more usable instances than this is not searched for newer registrations that replace them.

@@ -1,6 +1,8 @@
 //! The sockets and the timer of one core's [`Follower`], which makes all decisions about other data
 //! centers.
 
+mod search;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -23,6 +25,8 @@ use rollcall_meta_core::centers::Center;
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::{DataInfoId, Name};
 
+use search::ListSearch;
+
 /// The most changes of one data center's state that a core logs per minute.
 const LOG_LINES_MAX: u32 = 10;
 
@@ -31,6 +35,7 @@ pub struct Federation(Rc<FollowerHost>);
 
 struct FollowerHost {
     follower: RefCell<Follower>,
+    search: Rc<ListSearch>,
     /// Wakes the worker when there are lists.
     wake_handle: WakeHandle,
     has_lists: Cell<bool>,
@@ -63,6 +68,7 @@ impl Federation {
     pub fn new(wake_handle: WakeHandle, follower: Follower, trust: Option<TlsClientFiles>) -> Self {
         Self(Rc::new(FollowerHost {
             follower: RefCell::new(follower),
+            search: ListSearch::new(wake_handle.clone()),
             wake_handle,
             has_lists: Cell::default(),
             trust,
@@ -101,7 +107,12 @@ impl Federation {
 
     /// Whether no list waits for the worker.
     pub fn is_idle(&self) -> bool {
-        !self.0.has_lists.get()
+        !self.0.has_lists.get() && !self.0.search.has_results()
+    }
+
+    /// The searches for the lists that the follower cannot get.
+    pub(crate) fn search(&self) -> &Rc<ListSearch> {
+        &self.0.search
     }
 
     /// Takes as many changed lists as the worker handles in one turn.

@@ -445,3 +445,73 @@ fn a_secured_center_names_only_the_services_that_its_key_for_nodes_may_see() {
     assert_eq!(dns.records("shop.rollcall", A), [REMOTE]);
     assert_eq!(nacos_names(&east), json!(["Shop"]));
 }
+
+/// Three nodes with their DNS ports, and the west. The first node serves the remote instance of `Shop` to the client.
+fn failed_over_cluster(east: &Cluster) -> (Vec<Rollcall>, [DnsPort; 3], Rollcall, NacosGrpcClient) {
+    let dns = [(); 3].map(|()| free_port(Ipv4Addr::LOCALHOST));
+    let nodes = east.start_all_with(|index, it| it.with_nacos().set("dns.listen", dns[index]));
+    let (west, _) = site("west", 1);
+    provide(&west, "Shop", REMOTE);
+    follow(&nodes[0], "west", &west, "*");
+    let mut consumer = NacosGrpcClient::connect(nodes[0].nacos_grpc());
+    assert_eq!(hosts(&consumer.subscribe("Shop")["serviceInfo"]), [REMOTE]);
+    (nodes, dns.map(DnsPort), west, consumer)
+}
+
+#[test]
+fn every_node_serves_the_last_known_list_of_an_unreachable_center() {
+    let east = Cluster::new().set("node.data_center", "east");
+    let (nodes, dns, mut west, _consumer) = failed_over_cluster(&east);
+    provide(&nodes[0], "Near", LOCAL);
+
+    west.kill_now();
+
+    assert_eq!(hosts(&nacos_list(&nodes[1], "Shop")), [REMOTE]);
+    Consumers::of(&nodes[2], dns[2], &[REMOTE]);
+    assert_eq!(dns[1].records("near.rollcall", A), [LOCAL]);
+    eventually("no name is denied", || dns[1].code("other.rollcall") == ResponseCode::ServFail);
+}
+
+#[test]
+fn every_node_serves_the_remote_list_from_the_time_when_pushes_were_stopped() {
+    let east = Cluster::new().set("node.data_center", "east");
+    let (nodes, dns, west, _consumer) = failed_over_cluster(&east);
+    run(&nodes[0], "emergency stop-pushes");
+    eventually("all have stopped", || {
+        nodes.iter().all(|it| it.metric("rollcall_push_stopped") == 1)
+    });
+
+    withdraw(&west, "Shop", REMOTE);
+
+    for (node, dns) in nodes.iter().zip(dns) {
+        assert_eq!(hosts(&nacos_list(node, "Shop")), [REMOTE]);
+        Consumers::of(node, dns, &[REMOTE]);
+    }
+}
+
+#[test]
+fn a_node_that_has_lost_a_remote_list_fails_requests_until_the_center_is_paused() {
+    let (mut east, dns, mut west) = sites(1, "*");
+    provide(&west, "Shop", REMOTE);
+    assert_eq!(hosts(&nacos_list(&east, "Shop")), [REMOTE]);
+    west.kill_now();
+    assert!(east.stop().success());
+    east.restart();
+
+    let nacos = east.nacos();
+    std::thread::scope(|scope| {
+        for path in [
+            "/nacos/v1/ns/instance/list?serviceName=Shop",
+            "/nacos/v1/ns/service/list?pageNo=1&pageSize=9",
+            "/v1/services/Shop",
+            "/v1/services",
+        ] {
+            scope.spawn(move || assert_eq!(http::get(nacos, path).status, 503, "{path}"));
+        }
+        assert_eq!(dns.code("shop.rollcall"), ResponseCode::ServFail);
+    });
+    run(&east, "center pause west");
+
+    assert!(hosts(&nacos_list(&east, "Shop")).is_empty());
+    assert_eq!(nacos_names(&east), json!([]));
+}

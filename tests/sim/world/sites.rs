@@ -19,6 +19,7 @@ use rollcall_protocol::nacos::ref_time::TimeScale;
 use rollcall_protocol::support::tables::Seed;
 
 use super::TICK;
+use super::faults::omissions::OmittedRule;
 use super::meta::SimMeta;
 use super::nodes::SimWorld;
 use super::scenario::Scenario;
@@ -52,8 +53,13 @@ struct Sites {
 }
 
 /// Runs these faults in the sites of a seed. Returns the first violated invariant.
-pub(crate) fn run_sites(seed: u64, faults: &[SiteFault]) -> Result<(), String> {
+pub(crate) fn run_sites(
+    seed: u64,
+    faults: &[SiteFault],
+    omitted: Option<OmittedRule>,
+) -> Result<(), String> {
     let mut sites = Sites::new(seed);
+    sites.worlds[EAST].omitted = omitted;
     let ran = sites.start().and_then(|()| {
         faults.iter().try_for_each(|&fault| {
             let ran = sites.inject(fault).and_then(|()| sites.recover());

@@ -36,6 +36,9 @@ pub struct NameMatch {
     /// A matching service without publishers that may get those of another data center.
     #[serde(default)]
     selected: Option<DataInfoId>,
+    /// A data center that may have the name is unreachable. Only the searching node sets this.
+    #[serde(skip)]
+    pub is_incomplete: bool,
 }
 
 impl NameMatch {

@@ -5,8 +5,8 @@ use rollcall_protocol::support::budget::MemoryBudget;
 
 use super::world::{Server, World, service, version_at};
 use crate::limits;
-use crate::session::SessionOptions;
 use crate::session::introduction::ServerStatus;
+use crate::session::{CenterListState, SessionOptions};
 
 fn west(cluster: Option<u64>) -> Server {
     Server::new("west", cluster).with("s", version_at(-10), &["x"])
@@ -220,6 +220,9 @@ fn a_first_request_that_is_lost_with_its_server_waits_for_a_few_more() {
         }
 
         let lists = world.lists.iter().filter(|it| it.data_info_id == service("t"));
-        assert_eq!((lists.count(), world.latest("west", "t").is_current), (reports, true));
+        assert_eq!(
+            (lists.count(), world.latest("west", "t").state),
+            (reports, CenterListState::Current)
+        );
     }
 }

@@ -17,7 +17,7 @@ use crate::query::centers::CenterReport;
 use crate::session::introduction::{Introduction, ServerStatus};
 use crate::session::request::ClientRequest;
 use crate::session::response::{ClientResponse, RegistrationKind, ReplyTo};
-use crate::session::{CenterList, SessionOptions};
+use crate::session::{CenterList, CenterListState, SessionOptions};
 
 const START_MS: u64 = 1_800_000_000_000;
 pub(super) const OWN_CLUSTER: u64 = 99;
@@ -216,7 +216,11 @@ impl World {
     /// The sorted texts of a list, with a `?` at the end unless it is current.
     pub(super) fn shown_in(&self, center: &str, name: &str) -> String {
         let list = self.latest(center, name);
-        format!("{}{}", texts(&list.zones), if list.is_current { "" } else { "?" })
+        format!(
+            "{}{}",
+            texts(&list.zones),
+            if list.state == CenterListState::Current { "" } else { "?" }
+        )
     }
 
     pub(super) fn shown(&self) -> String {

@@ -9,8 +9,8 @@ use rollcall_meta_core::centers::Center;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 
 use super::ServiceHandler;
-use super::interests::FailoverWaits;
-use crate::session::event::Effect;
+use super::interests::{CenterNews, FailoverWaits};
+use crate::session::event::{Effect, SoughtList};
 
 impl ServiceHandler<'_> {
     /// Starts the failover of a service that has got a consumer.
@@ -61,6 +61,13 @@ impl ServiceHandler<'_> {
         {
             self.out.push(Effect::Unfollow { center, data_info_id });
         }
+    }
+
+    /// Takes what this cluster knows of a remote list.
+    pub(in crate::session) fn on_sought_list(&mut self, list: SoughtList) {
+        let SoughtList { center, service, finding } = list;
+        self.side.pinned.on_finding(&service, &finding);
+        self.side.interests.on_center_news(&center, &service, CenterNews::Found(finding));
     }
 
     /// Has the owner issue a version for lists whose remote instances have changed.

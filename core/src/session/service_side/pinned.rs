@@ -7,23 +7,32 @@
 //! 2. this core's shard at the stop;
 //! 3. the shard of another node at the stop;
 //! 4. the current view, if all of those are lost. Such a *substitute* is only better than a failure.
+//!
+//! If that list has no available instance and the service may fail over, the remote instances are those that this
+//! node served at the stop, or else those that another node serves, or else the current ones.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use rollcall_cluster::resync::VisibleList;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::memory;
-use rollcall_protocol::model::names::{CoreId, DataInfoId};
+use rollcall_protocol::model::names::{CoreId, DataInfoId, Name};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::ServiceHandler;
-use super::interests::{Audience, Interests, ListRules, encode_list, encode_remote_list};
+use super::interests::{
+    Audience, AvailabilityCheck, Interests, ListRules, StandIn, encode_list, encode_remote_list,
+};
 use super::overrides::HomeOverrides;
 use crate::data::Data;
 use crate::limits;
 use crate::query::topic::{Projection, TopicKey};
 use crate::session::context::SessionContext;
 use crate::session::core_message::{BarrierResult, PinnedList, ToSocket};
+use crate::session::event::{Effect, ListFinding};
 
 /// The pinned lists of the services whose home is this core.
 #[derive(Debug, Default)]
@@ -54,8 +63,8 @@ struct Lookup {
 #[derive(Debug, Default)]
 struct PushStop {
     views: BTreeMap<DataInfoId, VisibleList>,
-    /// The remote lists of the services that had failed over at the stop.
-    failed_over: BTreeMap<(DataInfoId, Audience), VisibleList>,
+    /// The data centers and instances of the services that had failed over at the stop.
+    failed_over: BTreeMap<(DataInfoId, Audience), (Name, Vec<Arc<Publisher>>)>,
     overrides: HomeOverrides,
     /// Bounded like the cached bodies of subscribers, because clients choose the names and filters.
     cache: BTreeMap<DataInfoId, CachedList>,
@@ -66,7 +75,11 @@ struct PushStop {
 struct CachedList {
     list: Option<VisibleList>,
     is_substitute: bool,
-    bodies: BTreeMap<Projection, Bytes>,
+    bodies: BTreeMap<Projection, (DatumVersion, Bytes)>,
+    /// Until when lookups wait for the remote instances of other nodes. `None` until those are asked.
+    seeks_until: Option<Instant>,
+    /// The remote instances that another node serves.
+    found: Option<Vec<Arc<Publisher>>>,
     /// Until then, lookups wait for the copy of another node.
     waits_until: Instant,
     /// When the other nodes may be asked again.
@@ -86,11 +99,10 @@ impl PinnedLists {
             Some((service.clone(), list))
         });
         let mut stop = PushStop { views: views.collect(), ..PushStop::default() };
-        for (service, view) in &stop.views {
+        for service in stop.views.keys() {
             for audience in Audience::ALL {
                 if let Some(substitute) = interests.substitute(service, audience) {
-                    let list =
-                        VisibleList { publishers: substitute.publishers.clone(), ..view.clone() };
+                    let list = (Name::clone(&substitute.center), substitute.publishers.clone());
                     stop.failed_over.insert((service.clone(), audience), list);
                 }
             }
@@ -129,6 +141,29 @@ impl PinnedLists {
         self.due_at = Some(Instant::default());
     }
 
+    /// The data center and the instances of a service that had failed over at the stop.
+    pub(super) fn failover_of(&self, service: &DataInfoId) -> Option<(&Name, &[Arc<Publisher>])> {
+        let stop = self.stop.as_ref()?;
+        let mut lists = Audience::ALL.into_iter();
+        let (center, publishers) =
+            lists.find_map(|it| stop.failed_over.get(&(service.clone(), it)))?;
+        Some((center, publishers.as_slice()))
+    }
+
+    /// Takes the answer of the other nodes about the remote instances of a service.
+    pub(super) fn on_finding(&mut self, service: &DataInfoId, finding: &ListFinding) {
+        if let Some(stop) = &mut self.stop
+            && let Some(cached) = stop.cache.get_mut(service)
+            && let Some(until) = &mut cached.seeks_until
+        {
+            *until = Instant::default();
+            if let (ListFinding::Served(publishers), None) = (finding, &cached.found) {
+                stop.cached_bytes += publishers.iter().map(|it| it.weight()).sum::<usize>();
+                cached.found = Some(publishers.clone());
+            }
+        }
+    }
+
     /// Takes the pinned list of another node's shard.
     pub(super) fn on_copy(&mut self, list: VisibleList) {
         if let Some(stop) = &mut self.stop
@@ -157,28 +192,38 @@ impl PushStop {
                 list,
                 is_substitute: false,
                 bodies: BTreeMap::new(),
+                seeks_until: None,
+                found: None,
                 waits_until,
                 asks_at: Instant::default(),
             }
         })
     }
 
-    fn encode(&mut self, topic: &TopicKey, context: &mut SessionContext) -> Option<PinnedList> {
+    /// Encodes and caches the list of a service, or these remote instances in its place.
+    fn encode(
+        &mut self,
+        topic: &TopicKey,
+        remote: Option<Vec<Arc<Publisher>>>,
+        context: &mut SessionContext,
+    ) -> Option<(DatumVersion, Bytes)> {
         let cached = self.cache.get_mut(&topic.data_info_id)?;
         let list = cached.list.as_ref()?;
-        let body = cached.bodies.entry(topic.projection.clone()).or_insert_with(|| {
-            let SessionContext { options, meta, stats, .. } = context;
-            let rules = ListRules { options, meta, overrides: Some(&self.overrides) };
-            let key = Audience::of(&topic.projection).map(|it| (topic.data_info_id.clone(), it));
-            let body = match key.and_then(|it| self.failed_over.get(&it)) {
-                Some(remote) => encode_remote_list(rules, remote, &topic.projection, stats),
-                None => encode_list(rules, list, &topic.projection, stats),
-            };
-            self.cached_bytes += memory::TOPIC_BYTES + body.len();
-            body
-        });
-        let is_substitute = cached.is_substitute;
-        Some(PinnedList { version: list.version, body: body.clone(), is_substitute })
+        let SessionContext { options, meta, stats, .. } = context;
+        let rules = ListRules { options, meta, overrides: Some(&self.overrides) };
+        let encoded = match remote {
+            Some(publishers) => {
+                // Consumers ignore the list of an unknown service. Every issued version is higher.
+                let version = list.version.max(DatumVersion::UNKNOWN.successor());
+                let list =
+                    VisibleList { data_info_id: topic.data_info_id.clone(), version, publishers };
+                (version, encode_remote_list(rules, &list, &topic.projection, stats))
+            }
+            None => (list.version, encode_list(rules, list, &topic.projection, stats)),
+        };
+        self.cached_bytes += memory::TOPIC_BYTES + encoded.1.len();
+        cached.bodies.insert(topic.projection.clone(), encoded.clone());
+        Some(encoded)
     }
 }
 
@@ -216,8 +261,7 @@ impl ServiceHandler<'_> {
                 pinned.lookups.push(lookup);
                 continue;
             }
-            let stop = self.side.pinned.stop.as_mut();
-            let result = match stop.and_then(|it| it.encode(&lookup.topic, self.context)) {
+            let result = match self.pinned_body(&lookup.topic) {
                 Some(list) => BarrierResult::Pinned(Box::new(list)),
                 None => BarrierResult::LookedUp(None),
             };
@@ -232,6 +276,59 @@ impl ServiceHandler<'_> {
             stop.cache.retain(|_, it| it.list.is_none() && now < it.asks_at);
             stop.cached_bytes = 0;
         }
+    }
+
+    /// The encoded list of a service in the cache. Without one, the lookup subscribes and is repeated.
+    fn pinned_body(&mut self, topic: &TopicKey) -> Option<PinnedList> {
+        let cached = self.side.pinned.stop.as_ref()?.cache.get(&topic.data_info_id)?;
+        let is_substitute = cached.is_substitute;
+        let (version, body) = match cached.bodies.get(&topic.projection) {
+            Some(encoded) => encoded.clone(),
+            None => {
+                let remote = match self.pinned_stand_in(topic)? {
+                    StandIn::Remote(publishers) => Some(publishers),
+                    StandIn::Nothing => None,
+                    StandIn::NotKnownYet => return None,
+                };
+                self.side.pinned.stop.as_mut()?.encode(topic, remote, self.context)?
+            }
+        };
+        Some(PinnedList { version, body, is_substitute })
+    }
+
+    /// The remote instances that replace those of a cached list. Returns `None` if there is no such list.
+    fn pinned_stand_in(&mut self, topic: &TopicKey) -> Option<StandIn> {
+        let (now, side, service) = (self.now.monotonic, &mut *self.side, &topic.data_info_id);
+        let stop = side.pinned.stop.as_deref_mut()?;
+        let cached = stop.cache.get_mut(service)?;
+        let list = cached.list.as_ref()?;
+        let Some(audience) = Audience::of(&topic.projection) else {
+            return Some(StandIn::Nothing);
+        };
+        if let Some((_, publishers)) = stop.failed_over.get(&(service.clone(), audience)) {
+            return Some(StandIn::Remote(publishers.clone()));
+        }
+        let SessionContext { options, meta, .. } = &*self.context;
+        let rules = ListRules { options, meta, overrides: Some(&stop.overrides) };
+        let check = AvailabilityCheck { service, rules };
+        let centers = side.failover_centers.iter().filter(|it| it.is_failover_for(service));
+        if centers.clone().count() == 0 || check.has_local(list.publishers.iter(), audience) {
+            return Some(StandIn::Nothing);
+        }
+        // A service without a version had not failed over anywhere.
+        if side.cluster.is_some() && list.version > DatumVersion::UNKNOWN {
+            let until = *cached.seeks_until.get_or_insert_with(|| {
+                self.out.extend(centers.map(|it| Effect::Seek(it.name.clone(), service.clone())));
+                now + limits::FAILOVER_KNOWN_ANSWER_TIMEOUT
+            });
+            if now < until {
+                return Some(StandIn::NotKnownYet);
+            }
+        }
+        Some(match &cached.found {
+            Some(publishers) => StandIn::Remote(publishers.clone()),
+            None => side.interests.stand_in(now, list.version, audience, check),
+        })
     }
 
     /// Puts the best list of a service into the cache. Returns a time if a better one may arrive until then.

@@ -1,5 +1,7 @@
 //! Failover to other data centers: which instances Nacos and JSON consumers get, and under which versions.
 
+mod unseen;
+
 use std::time::Duration;
 
 use rollcall_meta_core::centers::{Center, CenterOptions};
@@ -16,7 +18,7 @@ use crate::limits;
 use crate::query::topic::FOLLOWER_ZONE;
 use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, ListLookup, Projection};
 use crate::session::request::ClientRequest;
-use crate::session::{CenterList, ClosedBy, EmptyStart, Event, SessionOptions};
+use crate::session::{CenterList, CenterListState, ClosedBy, EmptyStart, Event, SessionOptions};
 
 const SOON: Duration = Duration::from_millis(50);
 
@@ -76,16 +78,39 @@ impl Site {
     }
 
     fn deliver(&mut self, center: &str, version: u64, is_current: bool, texts: &[&str]) {
+        let state = if is_current { CenterListState::Current } else { CenterListState::LastKnown };
+        self.report(center, version, state, texts);
+    }
+
+    fn report(&mut self, center: &str, version: u64, state: CenterListState, texts: &[&str]) {
         let list = CenterList {
             center: center.into(),
             data_info_id: service("s"),
             version: DatumVersion::new(version),
             zones: vec![("there".to_owned(), texts.iter().copied().collect())],
             nacos_zones: None,
-            is_current,
+            state,
         };
         self.node.send(self.node.session(0).home(&service("s")).0, Event::FromCenter(list));
         self.node.advance(SOON);
+    }
+
+    /// The JSON list that a lookup gets while pushes are stopped.
+    fn pinned(&mut self) -> Option<String> {
+        let lookup = ListLookup {
+            projection: Projection::Json,
+            peer: "10.0.0.9:1".parse().unwrap(),
+            app: "".into(),
+            is_refresh: false,
+            is_pinned: true,
+        };
+        let kind = BarrierKind::Lookup(Box::new(lookup));
+        self.node.send(0, Event::Barrier(Barrier { number: 1, service: service("s"), kind }));
+        self.node.advance(SOON);
+        match self.node.barriers.pop().unwrap() {
+            BarrierResult::Pinned(list) => Some(json_hosts(&list.body)),
+            _ => None,
+        }
     }
 
     /// The lists since the last call, as `host@center` of each usable instance. Both consumers must
@@ -174,24 +199,6 @@ fn the_first_list_of_a_service_that_only_runs_elsewhere_has_its_instances_and_a_
 
     assert_eq!(site.lists(), ["w@west"]);
     assert!(DatumVersion::new(site.times[1]).issued_ms().is_some());
-}
-
-#[test]
-fn a_silent_or_unreachable_center_delays_the_first_list_only_briefly() {
-    for is_reported in [false, true] {
-        let mut site = Site::new(1, &["west"]);
-        site.subscribe();
-
-        match is_reported {
-            true => site.deliver("west", DatumVersion::UNKNOWN.number(), false, &[]),
-            false => site.node.advance(limits::FAILOVER_ANSWER_TIMEOUT),
-        }
-
-        assert_eq!(site.lists(), [""]);
-        assert_eq!(site.node.version("s"), DatumVersion::UNKNOWN.wire());
-        site.deliver("west", 70, true, &["w:1"]);
-        assert_eq!(site.lists(), ["w@west"]);
-    }
 }
 
 #[test]
@@ -301,21 +308,7 @@ fn a_lookup_gets_the_remote_list_while_pushes_are_stopped() {
     site.apply(&MetaCommand::SetSwitch { switch: Switch::StopPush, on: true, version: 1 });
     site.deliver("west", 71, true, &["x:1"]);
 
-    let lookup = ListLookup {
-        projection: Projection::Json,
-        peer: "10.0.0.9:1".parse().unwrap(),
-        app: "".into(),
-        is_refresh: false,
-        is_pinned: true,
-    };
-    let kind = BarrierKind::Lookup(Box::new(lookup));
-    site.node.send(0, Event::Barrier(Barrier { number: 1, service: service("s"), kind }));
-    site.node.advance(SOON);
-
-    let [BarrierResult::Pinned(list)] = &site.node.barriers[..] else {
-        panic!("{:?}", site.node.barriers);
-    };
-    assert_eq!(json_hosts(&list.body), "w@west");
+    assert_eq!(site.pinned().unwrap(), "w@west");
 }
 
 #[test]

@@ -42,6 +42,7 @@ pub async fn resolve(
     if known.is_pending {
         return None;
     }
+    found.iter_mut().for_each(|it| it.is_incomplete = known.is_unreachable);
     let mut services = known.iter().peekable();
     if services.peek().is_none() {
         return Some(found);

@@ -3,12 +3,15 @@
 //! Each session node decides for its own consumers, so all of them are asked. Remote instances are
 //! in no shard, and no other query returns them.
 
+use std::sync::Arc;
+
 use rollcall_core::limits;
 use rollcall_core::query::{FailoverRow, Query};
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::overrides::{EffectiveInstance, effective_instances};
 use rollcall_protocol::model::names::{DataInfoId, Name};
+use rollcall_protocol::model::publisher::Publisher;
 use rollcall_raft::database::encode;
 
 use super::gather::{deadline, for_each};
@@ -60,6 +63,28 @@ pub async fn of_service(node: &dyn AdminNode, service: &DataInfoId) -> Vec<Remot
         RemoteInstances { center, instances }
     });
     found.collect()
+}
+
+/// For each data center and service, the instances that another node serves. If they differ, the newest are
+/// taken, or while pushes are stopped the oldest, which are those of the stop.
+pub(crate) async fn served_by_others(
+    node: &dyn AdminNode,
+    sought: &[(Name, DataInfoId)],
+) -> Vec<Option<Vec<Arc<Publisher>>>> {
+    let requests = Vec::from_iter(sought.iter().map(|(center, service)| {
+        (center, ask_all(node, |it| it.roles.session, FailoversAt(Some(service.clone()))))
+    }));
+    let received_at = |list: &Vec<Arc<Publisher>>| list.first().map(|it| it.registered.0);
+    let mut served = Vec::new();
+    for (center, request) in requests {
+        let rows = request.await.into_iter().flat_map(|(_, rows)| rows.unwrap_or_default());
+        let lists = rows.filter(|it| it.center == *center).map(|it| it.publishers);
+        served.push(match node.meta().is_push_stopped() {
+            true => lists.min_by_key(received_at),
+            false => lists.max_by_key(received_at),
+        });
+    }
+    served
 }
 
 /// One row for each service and data center. Nodes that do not respond are left out.

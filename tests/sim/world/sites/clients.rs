@@ -19,6 +19,8 @@ use crate::world::clients::{ClusterConnection, declared};
 const SERVICES: usize = 6;
 /// The service whose providers only a protect threshold keeps in its lists.
 pub(super) const PROTECTED: usize = 5;
+/// A service that runs only in the west.
+const WESTERN: usize = 2;
 /// A provider must be listed when its registration was confirmed this long ago.
 const ESTABLISHED_AFTER: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_secs(3);
@@ -122,6 +124,8 @@ pub(super) struct SiteConsumer {
     kind: ConsumerKind,
     wire: Option<ClusterConnection>,
     connects_at: Instant,
+    /// The node that it tries first.
+    next_node: Option<usize>,
     held: [HeldList; SERVICES],
     /// The last times on this connection.
     pushed: [u64; SERVICES],
@@ -137,7 +141,7 @@ impl SiteConsumer {
     fn new(site: usize, kind: ConsumerKind) -> Self {
         // A real cluster stores the scale of `lastRefTime` before it serves a list.
         let (connects_at, held) = (Instant::default() + Duration::from_secs(5), Default::default());
-        Self { site, kind, wire: None, connects_at, held, pushed: [0; SERVICES] }
+        Self { site, kind, wire: None, connects_at, next_node: None, held, pushed: [0; SERVICES] }
     }
 
     fn request(&self, service: usize) -> ClientRequest {
@@ -199,6 +203,29 @@ impl Sites {
         }
     }
 
+    /// Reconnects the consumers of a site, and spreads those of each kind over two nodes.
+    pub(super) fn move_consumers(&mut self, site: usize) {
+        let first = self.random.index(3);
+        for (index, consumer) in self.consumers.iter_mut().filter(|it| it.site == site).enumerate()
+        {
+            if let Some(wire) = consumer.wire.take() {
+                self.worlds[site].close_external(wire);
+            }
+            consumer.next_node = Some(first + index / 3);
+        }
+    }
+
+    /// Checks that every consumer that can fail over has got the list of a remote service on its connection.
+    pub(super) fn check_remote_lists_received(&self, site: usize) -> Result<(), String> {
+        let lacks_list = |it: &SiteConsumer| {
+            it.site == site && it.kind != ConsumerKind::Global && it.pushed[WESTERN] == 0
+        };
+        match self.consumers.iter().position(lacks_list) {
+            Some(index) => Err(format!("{} has got no list", self.name_of(index, WESTERN))),
+            None => Ok(()),
+        }
+    }
+
     pub(super) fn run_providers(&mut self) {
         let now = self.now();
         for (number, provider) in self.providers.iter_mut().enumerate() {
@@ -233,7 +260,8 @@ impl Sites {
             let consumer = &mut self.consumers[index];
             let world = &mut self.worlds[consumer.site];
             let Some(wire) = consumer.wire else {
-                let turn = (consumer.connects_at <= now).then(|| self.random.index(3));
+                let turn = (consumer.connects_at <= now)
+                    .then(|| consumer.next_node.take().unwrap_or_else(|| self.random.index(3)));
                 if let Some(wire) = turn.and_then(|turn| world.open_external(turn)) {
                     (consumer.wire, consumer.pushed) = (Some(wire), [0; SERVICES]);
                     (0..SERVICES).for_each(|it| world.send_request(wire, 1, consumer.request(it)));

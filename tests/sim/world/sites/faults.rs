@@ -5,7 +5,7 @@ use std::time::Duration;
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::{MetaCommand, Switch};
 
-use super::{EAST, NAMES, Sites, TEST, WEST, link};
+use super::{EAST, NAMES, PROMPT, Sites, TEST, WEST, link};
 use crate::world::NEVER;
 
 /// A follower reports a problem within this time.
@@ -19,6 +19,10 @@ pub(crate) enum SiteFault {
     SiteRestart,
     /// The link between the sites falls silent.
     CutLink,
+    /// Meanwhile one node of the east restarts, and the consumers move to other nodes.
+    CutLinkAndCrash,
+    /// The same, but all nodes of the east restart.
+    CutLinkAndRestart,
     /// The west is lost with some of its providers, and rebuilt with empty disks.
     Rebuild,
     /// The same, but the cluster gets the id of the lost one. The checks must notice that.
@@ -36,10 +40,12 @@ pub(crate) enum SiteFault {
 }
 
 impl SiteFault {
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::NodeCrash,
         Self::SiteRestart,
         Self::CutLink,
+        Self::CutLinkAndCrash,
+        Self::CutLinkAndRestart,
         Self::Rebuild,
         Self::WrongAddress,
         Self::OwnAddress,
@@ -66,6 +72,10 @@ impl Sites {
                 self.check_reported()?;
                 self.links.is_cut = false;
             }
+            SiteFault::CutLinkAndCrash => {
+                return self.restart_while_cut(self.worlds[EAST].scenario.is_standalone, length);
+            }
+            SiteFault::CutLinkAndRestart => return self.restart_while_cut(true, length),
             SiteFault::Rebuild => return self.rebuild_west(length),
             SiteFault::DisguisedRebuild => {
                 self.founded = self.worlds[WEST].meta.cluster.0 - 1;
@@ -88,6 +98,28 @@ impl Sites {
             }
         }
         self.churn_for(Duration::from_secs(10))
+    }
+
+    /// No provider changes meanwhile, because a node that lacks the remote list must still remove a local instance.
+    fn restart_while_cut(&mut self, is_whole_site: bool, length: Duration) -> Result<(), String> {
+        self.links.is_cut = true;
+        self.run_for(length - NOTICED_WITHIN)?;
+        // Otherwise the node that restarts may be the only one with the lists.
+        self.move_consumers(EAST);
+        self.run_for(PROMPT)?;
+        if is_whole_site {
+            self.worlds[EAST].storm_at = Some(self.now());
+        } else {
+            self.worlds[EAST].crash(self.random.index(3));
+        }
+        self.run_for(2 * NOTICED_WITHIN)?;
+        self.move_consumers(EAST);
+        self.run_for(NOTICED_WITHIN)?;
+        if !is_whole_site {
+            self.check_remote_lists_received(EAST)?;
+        }
+        self.links.is_cut = false;
+        Ok(())
     }
 
     fn rebuild_west(&mut self, outage: Duration) -> Result<(), String> {

@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 
 use rollcall_core::follower::{DialId, FollowerEffect};
 use rollcall_core::query::centers::CenterReport;
+use rollcall_core::query::{PageCursor, Query, QueryResult};
 use rollcall_core::session::request::ClientRequest;
+use rollcall_core::session::{Event, ListFinding, SoughtList};
 use rollcall_protocol::bolt::{self, Decoded, Kind};
-use rollcall_protocol::model::names::{CoreId, Interner};
+use rollcall_protocol::model::names::{CoreId, DataInfoId, Interner, Name};
 
 use super::NAMES;
 use super::external::Received;
 use crate::world::clients::ClusterConnection;
+use crate::world::faults::omissions::OmittedRule;
 use crate::world::nodes::SimWorld;
 
 /// One core of one process.
@@ -150,6 +153,33 @@ impl SiteLinks {
 }
 
 impl SimWorld {
+    /// Answers a core's search for a remote list, as the control executor does. The names of the other site are unknown.
+    pub(in crate::world) fn seek_remote_list(
+        &mut self,
+        node: usize,
+        core: CoreId,
+        center: Name,
+        service: DataInfoId,
+    ) {
+        if self.omitted == Some(OmittedRule::RemoteListsSought) {
+            return;
+        }
+        let query = Query::Failovers(Some(service.clone()), PageCursor::Start);
+        let peers = (0..self.processes.len()).filter(|&it| it != node && self.is_running(it));
+        let cores = peers.flat_map(|peer| self.cores_of(peer).map(move |core| (peer, core)));
+        let served = Vec::from_iter(cores).into_iter().find_map(|(peer, core)| {
+            let session = self.core_mut(peer, core).engine.session();
+            match session.query(&query, |_| unreachable!("it lists no connection")) {
+                Some(QueryResult::Failovers(mut page)) => page.rows.pop(),
+                other => panic!("{other:?}"),
+            }
+        });
+        let served = served.filter(|it| it.center == center);
+        let finding = served.map_or(ListFinding::Nothing, |it| ListFinding::Served(it.publishers));
+        let sought = Box::new(SoughtList { center, service, finding });
+        self.core_mut(node, core).wake().engine.enqueue(Event::Sought(sought));
+    }
+
     /// Passes the requests of a follower to its server. Returns the responses to its heartbeats.
     pub(in crate::world) fn serve_follower(
         &mut self,

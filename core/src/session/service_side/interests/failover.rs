@@ -7,6 +7,7 @@
 //! ```text
 //! Local    a local instance is available, or the local list may be incomplete
 //! Held     none is available, and a center has yet to answer; no list is sent
+//! Unseen   none is available, and the list of a center is missing; the other nodes are asked, and no list is sent
 //! Remote   consumers get the list of the first center that has an available instance
 //! Nowhere  no center has one
 //! ```
@@ -21,6 +22,7 @@ use rollcall_protocol::model::names::{DataInfoId, Name};
 use rollcall_protocol::model::publisher::Publisher;
 use rollcall_protocol::model::version::DatumVersion;
 
+use super::candidate::{Audience, Candidate, CenterNews, Shortage};
 use super::encoder::ListRules;
 use super::view::DatumView;
 use crate::limits;
@@ -28,51 +30,6 @@ use crate::query::topic::Projection;
 
 /// The metadata key under which a remote instance names its data center.
 const CENTER_KEY: &str = "rollcall.center";
-
-/// The consumers that can fail over. They differ in the publishers that they see.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::session::service_side) enum Audience {
-    Nacos,
-    /// `/v1` and DNS.
-    Json,
-}
-
-impl Audience {
-    pub(in crate::session::service_side) const ALL: [Self; 2] = [Self::Nacos, Self::Json];
-
-    pub(in crate::session::service_side) fn of(projection: &Projection) -> Option<Self> {
-        match projection {
-            Projection::Instances(_) => Some(Self::Nacos),
-            Projection::Json => Some(Self::Json),
-            _ => None,
-        }
-    }
-}
-
-/// The list of a service in another data center.
-#[derive(Clone, Debug)]
-pub(in crate::session::service_side) struct RemoteList {
-    pub(in crate::session::service_side) version: DatumVersion,
-    pub(in crate::session::service_side) is_current: bool,
-    pub(in crate::session::service_side) publishers: Vec<Arc<Publisher>>,
-    /// The Nacos instances, if the center keeps them apart.
-    pub(in crate::session::service_side) nacos_publishers: Option<Vec<Arc<Publisher>>>,
-}
-
-impl RemoteList {
-    fn for_audience(&self, audience: Audience) -> &[Arc<Publisher>] {
-        let nacos = self.nacos_publishers.as_ref().filter(|_| audience == Audience::Nacos);
-        nacos.unwrap_or(&self.publishers)
-    }
-}
-
-/// A data center that the service may fail over to.
-#[derive(Debug)]
-struct Candidate {
-    center: Name,
-    /// `None` until the follower has answered.
-    list: Option<RemoteList>,
-}
 
 /// A remote list that consumers get.
 #[derive(Clone, Debug)]
@@ -90,8 +47,24 @@ enum Route {
     /// No center has one, so consumers get the local list.
     Nowhere,
     Held,
+    Unseen,
     /// The index of the candidate.
     Remote(usize),
+}
+
+/// What consumers get in place of a list from the time when pushes were stopped.
+pub(in crate::session::service_side) enum StandIn {
+    Remote(Vec<Arc<Publisher>>),
+    /// No center has an available instance.
+    Nothing,
+    NotKnownYet,
+}
+
+/// The search for missing remote lists among the other nodes.
+#[derive(Clone, Copy, Debug)]
+struct Search {
+    began_at: Instant,
+    asks_at: Instant,
 }
 
 /// The times that limit the waits of a service.
@@ -112,6 +85,8 @@ pub(super) struct Decision {
     pub(super) has_switched: bool,
     /// When a wait ends that has affected it.
     pub(super) repeats_at: Option<Instant>,
+    /// The centers whose lists the other nodes must be asked for.
+    pub(super) sought: Vec<Name>,
 }
 
 /// What one audience gets.
@@ -122,6 +97,7 @@ struct Served {
     /// Until the first decision with current lists, an earlier process may have served other
     /// instances under the same version.
     is_settled: bool,
+    had_instances: bool,
 }
 
 /// The failover of one watched service.
@@ -136,6 +112,7 @@ pub(super) struct Failover {
     outdated: Option<(DatumVersion, Instant)>,
     /// The version of the last local change, at the previous decision.
     decided_at: Option<DatumVersion>,
+    search: Option<Search>,
 }
 
 impl Failover {
@@ -146,6 +123,7 @@ impl Failover {
             served: [None, None],
             outdated: None,
             decided_at: None,
+            search: None,
         }
     }
 
@@ -161,7 +139,7 @@ impl Failover {
                 Some(at) => previous.swap_remove(at),
                 None => {
                     self.waits.asked_at = waits.asked_at;
-                    Candidate { center: Name::clone(center), list: None }
+                    Candidate::new(Name::clone(center))
                 }
             };
             self.candidates.push(candidate);
@@ -169,15 +147,9 @@ impl Failover {
     }
 
     /// Returns false if the center is not a candidate.
-    pub(super) fn on_list(&mut self, center: &Name, list: &RemoteList) -> bool {
-        let Some(candidate) = self.candidates.iter_mut().find(|it| it.center == *center) else {
-            return false;
-        };
-        match &mut candidate.list {
-            Some(held) if held.version >= list.version => held.is_current = list.is_current,
-            _ => candidate.list = Some(list.clone()),
-        }
-        true
+    pub(super) fn on_news(&mut self, center: &Name, news: CenterNews<'_>) -> bool {
+        let candidate = self.candidates.iter_mut().find(|it| it.center == *center);
+        candidate.map(|it| it.on_news(news)).is_some()
     }
 
     /// Whether no center is selected or in use any more.
@@ -192,6 +164,13 @@ impl Failover {
     /// The remote list that any consumers get.
     pub(super) fn in_use(&self) -> Option<&Substitute> {
         Audience::ALL.into_iter().find_map(|it| self.substitute(it))
+    }
+
+    /// Whether consumers get a list that cannot be requested again at present.
+    pub(super) fn serves_last_known(&self) -> bool {
+        let center = self.in_use().map(|it| &it.center);
+        let used = self.candidates.iter().find(|it| Some(&it.center) == center);
+        used.and_then(|it| it.list.as_ref()).is_some_and(|it| !it.is_current)
     }
 
     pub(super) fn holds(&self, projection: &Projection) -> bool {
@@ -230,26 +209,31 @@ impl Failover {
         // Consumers ignore the empty list of an unknown service. Any other may replace a remote one.
         let is_unknown = local.version == DatumVersion::UNKNOWN;
         let awaits_providers = is_unknown && now < self.waits.providers_until;
-        let waits_until = self.waits.asked_at
-            + if is_unknown {
-                limits::FAILOVER_ANSWER_TIMEOUT
-            } else {
-                limits::FAILOVER_KNOWN_ANSWER_TIMEOUT
-            };
+        let waits_until = self.waits_until(is_unknown);
+        let searched_at =
+            self.search.map_or(now, |it| it.began_at) + limits::FAILOVER_SEARCH_TIMEOUT;
         self.outdated.take_if(|(version, _)| *version < local.version);
-        let mut decision = Decision::default();
+        let (mut decision, mut lacks_instances) = (Decision::default(), false);
         for audience in Audience::ALL {
             let Some(mut served) = self.served[audience as usize].take() else {
                 continue;
             };
-            let route = if local.is_partial || awaits_providers || check.has_local(local, audience)
-            {
+            let route = if local.is_partial || awaits_providers {
+                Route::Local
+            } else if check.has_local(local.publishers.iter(), audience) {
+                served.had_instances = true;
                 Route::Local
             } else {
-                self.choose_center(now < waits_until && served.substitute.is_none(), |list| {
-                    check.has_remote(list.for_audience(audience), audience)
-                })
+                let shortage = Shortage {
+                    audience,
+                    is_unknown,
+                    may_wait: now < waits_until && served.substitute.is_none(),
+                    has_searched: searched_at <= now,
+                    had_instances: served.had_instances,
+                };
+                self.choose_center(shortage, check)
             };
+            lacks_instances |= !matches!(route, Route::Local | Route::Remote(_));
             if self.take_route(&mut served, audience, &route, is_unknown) && !is_new_version {
                 decision.needs_version = true;
                 self.outdated.get_or_insert((local.version, now + limits::FAILOVER_ANSWER_TIMEOUT));
@@ -257,29 +241,98 @@ impl Failover {
             let held_until = match route {
                 Route::Local => None,
                 Route::Held => Some(waits_until),
+                Route::Unseen => {
+                    [searched_at, waits_until].into_iter().filter(|it| now < *it).min()
+                }
                 // A consumer may hold other instances under the present version.
                 Route::Nowhere | Route::Remote(_) => {
                     self.outdated.map(|(_, until)| until).filter(|it| now < *it)
                 }
             };
-            served.is_held = held_until.is_some();
+            served.is_held = held_until.is_some() || matches!(route, Route::Unseen);
             decision.repeats_at = earliest([decision.repeats_at, held_until]);
             self.served[audience as usize] = Some(served);
         }
         if awaits_providers {
             decision.repeats_at = Some(self.waits.providers_until);
         }
+        if lacks_instances && self.candidates.iter().any(|it| it.is_sought(is_unknown)) {
+            self.continue_search(now, is_unknown, &mut decision);
+        } else {
+            self.search = None;
+        }
         decision.has_switched = self.in_use().map(|it| &it.center) != center_before.as_ref();
         decision
     }
 
+    /// The remote instances for a list of this version that has no available local one.
+    pub(super) fn stand_in(
+        &self,
+        now: Instant,
+        version: DatumVersion,
+        audience: Audience,
+        check: AvailabilityCheck<'_>,
+    ) -> StandIn {
+        let is_unknown = version == DatumVersion::UNKNOWN;
+        let shortage = Shortage {
+            audience,
+            is_unknown,
+            may_wait: now < self.waits_until(is_unknown),
+            has_searched: true,
+            had_instances: false,
+        };
+        match self.choose_center(shortage, check) {
+            Route::Held | Route::Unseen => StandIn::NotKnownYet,
+            Route::Local | Route::Nowhere => StandIn::Nothing,
+            Route::Remote(index) => {
+                let Candidate { center, list, .. } = &self.candidates[index];
+                let received = list.iter().flat_map(|it| it.for_audience(audience));
+                StandIn::Remote(received.map(|it| Arc::new(labelled(it, center))).collect())
+            }
+        }
+    }
+
+    /// When the first answer of a center is overdue.
+    fn waits_until(&self, is_unknown: bool) -> Instant {
+        self.waits.asked_at
+            + if is_unknown {
+                limits::FAILOVER_ANSWER_TIMEOUT
+            } else {
+                limits::FAILOVER_KNOWN_ANSWER_TIMEOUT
+            }
+    }
+
+    /// Asks the other nodes for the missing lists, if that is due.
+    fn continue_search(&mut self, now: Instant, is_unknown: bool, decision: &mut Decision) {
+        let (min, max) =
+            (limits::FAILOVER_SEARCH_INTERVAL_MIN, limits::FAILOVER_SEARCH_INTERVAL_MAX);
+        let sought = self.candidates.iter().filter(|it| it.is_sought(is_unknown));
+        let search = self.search.get_or_insert(Search { began_at: now, asks_at: now });
+        let mut due_at = search.asks_at;
+        if sought.clone().all(Candidate::is_awaited) {
+            due_at = due_at.max(self.waits.asked_at + min);
+        }
+        if due_at <= now {
+            decision.sought = sought.map(|it| Name::clone(&it.center)).collect();
+            due_at = now + now.since(search.began_at).clamp(min, max);
+            search.asks_at = due_at;
+        }
+        decision.repeats_at = earliest([decision.repeats_at, Some(due_at)]);
+    }
+
     /// A current list is preferred to a last known one, whose center may be gone with its providers.
-    fn choose_center(&self, may_wait: bool, has_instances: impl Fn(&RemoteList) -> bool) -> Route {
-        let mut last_known = None;
+    fn choose_center(&self, shortage: Shortage, check: AvailabilityCheck<'_>) -> Route {
+        let (mut last_known, mut otherwise) = (None, Route::Nowhere);
         for (index, candidate) in self.candidates.iter().enumerate() {
             match &candidate.list {
-                None if may_wait => return Route::Held,
-                Some(list) if has_instances(list) => {
+                None if shortage.may_wait && candidate.is_awaited() => return Route::Held,
+                None if !candidate.counts_as_empty(shortage) => otherwise = Route::Unseen,
+                Some(list)
+                    if check.has_any(
+                        list.for_audience(shortage.audience).iter(),
+                        shortage.audience,
+                    ) =>
+                {
                     if list.is_current {
                         return Route::Remote(index);
                     }
@@ -288,7 +341,7 @@ impl Failover {
                 _ => {}
             }
         }
-        last_known.map_or(Route::Nowhere, Route::Remote)
+        last_known.map_or(otherwise, Route::Remote)
     }
 
     /// Returns whether the audience may get other instances than before.
@@ -300,7 +353,7 @@ impl Failover {
         is_unknown: bool,
     ) -> bool {
         match *route {
-            Route::Held => false,
+            Route::Held | Route::Unseen => false,
             Route::Local => {
                 served.is_settled |= !is_unknown;
                 served.substitute.take().is_some()
@@ -312,8 +365,8 @@ impl Failover {
                 served.substitute.take().is_some() || is_first && !is_unknown
             }
             Route::Remote(index) => {
-                served.is_settled = true;
-                let Candidate { center, list } = &self.candidates[index];
+                (served.is_settled, served.had_instances) = (true, true);
+                let Candidate { center, list, .. } = &self.candidates[index];
                 let received = list.as_ref().map_or(&[][..], |it| it.for_audience(audience));
                 Substitute::update(&mut served.substitute, center, received)
             }
@@ -355,23 +408,22 @@ fn labelled(publisher: &Publisher, center: &str) -> Publisher {
 
 /// Finds out whether a list has an instance that is healthy and enabled, after the local overrides.
 #[derive(Clone, Copy)]
-pub(super) struct AvailabilityCheck<'a> {
-    pub(super) service: &'a DataInfoId,
-    pub(super) rules: ListRules<'a>,
+pub(in crate::session::service_side) struct AvailabilityCheck<'a> {
+    pub(in crate::session::service_side) service: &'a DataInfoId,
+    pub(in crate::session::service_side) rules: ListRules<'a>,
 }
 
 impl AvailabilityCheck<'_> {
-    fn has_local(self, view: &DatumView, audience: Audience) -> bool {
+    pub(in crate::session::service_side) fn has_local<'p>(
+        self,
+        publishers: impl Iterator<Item = &'p Arc<Publisher>>,
+        audience: Audience,
+    ) -> bool {
         let (visibility, is_nacos) = (self.rules.options.visibility, audience == Audience::Nacos);
-        let visible = view.publishers.iter();
         self.has_any(
-            visible.filter(|it| visibility.is_visible(&it.register_id, is_nacos)),
+            publishers.filter(|it| visibility.is_visible(&it.register_id, is_nacos)),
             audience,
         )
-    }
-
-    fn has_remote(self, publishers: &[Arc<Publisher>], audience: Audience) -> bool {
-        self.has_any(publishers.iter(), audience)
     }
 
     fn has_any<'p>(

@@ -1,9 +1,12 @@
 //! The watched services that may fail over: which remote lists they follow, and which they serve.
 
 use rollcall_cluster::exchange::ToData;
+use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{DataInfoId, Name};
+use rollcall_protocol::model::version::DatumVersion;
 
-use super::failover::{Audience, Failover, FailoverWaits, RemoteList, Substitute};
+use super::candidate::{Audience, CenterNews};
+use super::failover::{AvailabilityCheck, Failover, FailoverWaits, StandIn, Substitute};
 use super::watched::WatchedService;
 use super::{InterestAction, Interests};
 
@@ -65,15 +68,15 @@ impl Interests {
         }
     }
 
-    /// Takes the list of another center, if the service may fail over to it.
-    pub(in crate::session::service_side) fn on_remote_list(
+    /// Takes news of the list in another center, if the service may fail over to it.
+    pub(in crate::session::service_side) fn on_center_news(
         &mut self,
         center: &Name,
         id: &DataInfoId,
-        list: &RemoteList,
+        news: CenterNews<'_>,
     ) {
         let failover = self.watched.get_mut(id).and_then(|it| it.failover.as_mut());
-        if failover.is_some_and(|it| it.on_list(center, list)) {
+        if failover.is_some_and(|it| it.on_news(center, news)) {
             self.mark_changed(id.clone());
         }
     }
@@ -108,6 +111,18 @@ impl Interests {
         id: &DataInfoId,
     ) -> Option<&Substitute> {
         self.failover(id)?.in_use()
+    }
+
+    /// The remote instances for an earlier list of a service, which has no available local one.
+    pub(in crate::session::service_side) fn stand_in(
+        &self,
+        now: Instant,
+        version: DatumVersion,
+        audience: Audience,
+        check: AvailabilityCheck<'_>,
+    ) -> StandIn {
+        let failover = self.failover(check.service);
+        failover.map_or(StandIn::NotKnownYet, |it| it.stand_in(now, version, audience, check))
     }
 
     /// The memory that the lists of other centers take.
