@@ -11,6 +11,7 @@ use rollcall_protocol::model::publisher::Publisher;
 
 use super::SessionRegistrations;
 use super::pending::RegistrationAction;
+use super::service::CONFIRMED;
 use super::unconfirmed::{ChangeKind, PutState};
 use crate::limits;
 
@@ -71,9 +72,16 @@ impl SessionRegistrations {
         let id = &lease.register_id;
         let claims =
             self.ledger.find(service, id).filter(|it| it.is_claimed_by(lease.holder.connect_id));
-        if claims.is_none_or(|it| it.is_refused()) {
-            self.unlisted_leases += 1;
-            return false;
+        match claims {
+            Some(claims) if !claims.is_refused() => {}
+            // A registration that a tombstone hides would wait for the next check.
+            Some(claims) if claims.publisher.holder.connect_id == lease.holder.connect_id => {
+                self.ledger.record_sent(service, id, CONFIRMED);
+            }
+            _ => {
+                self.unlisted_leases += 1;
+                return false;
+            }
         }
         if let Some(change) =
             self.resend_confirmed(service, id, actions).and_then(|it| self.changes.find(it))
