@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use rollcall_tests::access::Key;
 use rollcall_tests::addresses::free_port;
 use rollcall_tests::dns::RecordType::{A, AAAA, SRV};
-use rollcall_tests::dns::{DnsPort, ResponseCode};
+use rollcall_tests::dns::{DnsPort, ResponseCode, encode_query};
 use rollcall_tests::events::{SseStream, values};
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::{
@@ -508,7 +508,13 @@ fn a_node_that_has_lost_a_remote_list_fails_requests_until_the_center_is_paused(
         ] {
             scope.spawn(move || assert_eq!(http::get(nacos, path).status, 503, "{path}"));
         }
-        assert_eq!(dns.code("shop.rollcall"), ResponseCode::ServFail);
+        // `DnsPort` would repeat a query that fails so late.
+        let (socket, mut response) =
+            (UdpSocket::bind("127.0.0.1:0").expect("a free port"), [0; 512]);
+        socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
+        socket.send_to(&encode_query("shop.rollcall", A), dns.0).expect("the query is sent");
+        socket.recv(&mut response).expect("a response");
+        assert_eq!(response[3] & 0xf, ResponseCode::ServFail.low());
     });
     run(&east, "center pause west");
 

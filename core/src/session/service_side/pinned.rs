@@ -315,6 +315,12 @@ impl ServiceHandler<'_> {
         if centers.clone().count() == 0 || check.has_local(list.publishers.iter(), audience) {
             return Some(StandIn::Nothing);
         }
+        // At the stop, this node may have had consumers of only another protocol.
+        let mut served =
+            Audience::ALL.into_iter().filter_map(|it| stop.failed_over.get(&(service.clone(), it)));
+        if let Some((_, publishers)) = served.next() {
+            return Some(StandIn::Remote(publishers.clone()));
+        }
         // A service without a version had not failed over anywhere.
         if side.cluster.is_some() && list.version > DatumVersion::UNKNOWN {
             let until = *cached.seeks_until.get_or_insert_with(|| {
