@@ -15,7 +15,6 @@ use crate::control::ControlClient;
 /// The searches of one core.
 pub(crate) struct ListSearch {
     wake_handle: WakeHandle,
-    /// Bounded by the followed lists, because each is in it once.
     queue: RefCell<VecDeque<(Name, DataInfoId)>>,
     queued: RefCell<BTreeSet<(Name, DataInfoId)>>,
     is_running: Cell<bool>,
@@ -37,6 +36,7 @@ impl ListSearch {
     /// Queues a search. The session repeats one that has no result.
     pub(crate) fn seek(self: &Rc<Self>, control: &Rc<ControlClient>, list: (Name, DataInfoId)) {
         if self.queued.borrow_mut().insert(list.clone()) {
+            // Bounded by the followed lists: each is in it at most once.
             self.queue.borrow_mut().push_back(list);
         }
         if !self.is_running.replace(true) {
