@@ -372,6 +372,11 @@ fn a_copy_that_has_missed_a_deregistration_spares_a_later_lease() {
 }
 
 #[test]
+fn the_end_of_a_deregistered_claim_spares_the_next_registration() {
+    crate::world_holds(Scenario::of(77_001_825), 77_001_825);
+}
+
+#[test]
 fn rare_sequences_of_faults_stay_within_the_known_limits() {
     soak_seeds_hold(&[
         39_014_894, 40_003_592, 40_013_537, 41_007_369, 41_016_545, 41_016_701, 41_020_414,

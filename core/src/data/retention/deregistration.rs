@@ -29,7 +29,7 @@ pub(in crate::data) struct Deregistration {
     service: DataInfoId,
     id: RegisterId,
     precedence: Precedence,
-    is_grpc: bool,
+    holder: Holder,
 }
 
 impl Deregistration {
@@ -49,7 +49,7 @@ impl Deregistration {
             service: service.clone(),
             id: id.clone(),
             precedence: removal.precedence,
-            is_grpc: removal.holder.connect_id.is_grpc(),
+            holder: removal.holder,
         })
     }
 
@@ -61,7 +61,7 @@ impl Deregistration {
         sender: NodeCore,
         out: &mut Vec<Effect>,
     ) {
-        if self.is_grpc || self.precedence != Precedence::UNCLAIMED || self.is_gone(writer) {
+        if self.is_grpc() || self.precedence != Precedence::UNCLAIMED || self.is_gone(writer) {
             return;
         }
         let (data_info_id, register_id) = (self.service.clone(), self.id.clone());
@@ -86,7 +86,7 @@ impl Deregistration {
 
     /// The same for a claim that only the clock skew makes newer than the removed one. A lease sends an unclaimed removal for that.
     fn hide_skewed_claims<T: Topology>(&self, writer: &mut ShardWriter<'_, T>, now: Now) {
-        if self.is_grpc
+        if self.is_grpc()
             && now.monotonic < writer.state.retention.lost_sessions.return_expected_until
             && self.is_gone(writer)
         {
@@ -96,6 +96,10 @@ impl Deregistration {
                 now,
             );
         }
+    }
+
+    fn is_grpc(&self) -> bool {
+        self.holder.connect_id.is_grpc()
     }
 
     /// The highest timestamp that an earlier claim can have.
@@ -130,6 +134,10 @@ impl Deregistration {
         out: &mut Vec<Effect>,
     ) {
         let is_unclaimed = self.precedence == Precedence::UNCLAIMED;
+        // A session has ended a claim because of an earlier deregistration. Its client may have registered since.
+        if !is_unclaimed && writer.state.retention.deregistered.has_reported(&self) {
+            return;
+        }
         if T::IS_CLUSTER && is_unclaimed {
             self.hide_claims_before(now.wall_ms, writer, now);
         }
@@ -354,6 +362,16 @@ impl DeregisteredClaims {
 
     fn expire(&mut self, now: Instant) {
         self.0.retain(|it| now < it.until);
+    }
+
+    /// Whether this owner has asked for the removal.
+    fn has_reported(&self, removal: &Deregistration) -> bool {
+        self.0.iter().any(|LeftClaim { claim, .. }| {
+            (claim.precedence, claim.holder) == (removal.precedence, removal.holder)
+                && claim.is_reported
+                && claim.replaced_by.is_none()
+                && (&claim.id, &claim.service) == (&removal.id, &removal.service)
+        })
     }
 
     /// Notes the periodic digests of a session.

@@ -60,11 +60,14 @@ struct Lookup {
     topic: TopicKey,
 }
 
+/// A data center, and its instances of a service.
+type RemoteInstances = (Name, Vec<Arc<Publisher>>);
+
 #[derive(Debug, Default)]
 struct PushStop {
     views: BTreeMap<DataInfoId, VisibleList>,
     /// The data centers and instances of the services that had failed over at the stop.
-    failed_over: BTreeMap<(DataInfoId, Audience), (Name, Vec<Arc<Publisher>>)>,
+    failed_over: BTreeMap<(DataInfoId, Audience), RemoteInstances>,
     overrides: HomeOverrides,
     /// Bounded like the cached bodies of subscribers, because clients choose the names and filters.
     cache: BTreeMap<DataInfoId, CachedList>,
