@@ -169,6 +169,9 @@ impl LeaseMessage {
         if protocol < TRAILER_PROTOCOL {
             let mut message: Self = options.deserialize(bytes).ok()?;
             message.caller_mut().into_iter().for_each(|caller| assume_proofs(caller, keys));
+            if let LeaseContent::Offer(offer) = &mut message.content {
+                offer.described = Some(HeartbeatDigest::UNKNOWN);
+            }
             return Some(message);
         }
         let (mut message, trailer): (Self, LeaseTrailer) = options.deserialize(bytes).ok()?;

@@ -97,10 +97,7 @@ pub async fn group_names(
 ) -> Option<GroupNames> {
     members::catch_up(&*node).await;
     let known = remote.look_up(&node).await;
-    // A gateway deletes the routes of a service whose name is missing.
-    if known.is_missing {
-        return None;
-    }
+    // Unknown names are no reason to fail: SDKs take a failure for a list without any service.
     let failed_over = if known.is_partial { failovers::all(&*node).await } else { Vec::new() };
     let remote = known.iter().chain(failed_over.iter().map(|it| &it.service));
     let is_in_group =

@@ -91,7 +91,7 @@ fn fetch(
     if json.contains(HIDDEN_HASH) {
         gaps.push("this backup lacks the passwords of access keys; they need the admin token or the role administer");
     }
-    if gaps.is_empty() || args.allow_partial || args.without_configs {
+    if gaps.is_empty() || args.allow_partial {
         gaps.into_iter().for_each(warn);
         return Ok(Output::json(&json));
     }

@@ -495,7 +495,7 @@ fn every_node_serves_the_remote_list_from_the_time_when_pushes_were_stopped() {
 
 #[test]
 fn a_node_that_has_lost_a_remote_list_fails_requests_until_the_center_is_paused() {
-    let (mut east, dns, mut west) = sites(1, "*");
+    let (mut east, dns, mut west) = sites(1, "S*");
     provide(&west, "Shop", REMOTE);
     assert_eq!(hosts(&nacos_list(&east, "Shop")), [REMOTE]);
     west.kill_now();
@@ -504,12 +504,9 @@ fn a_node_that_has_lost_a_remote_list_fails_requests_until_the_center_is_paused(
 
     let nacos = east.nacos();
     std::thread::scope(|scope| {
-        for path in [
-            "/nacos/v1/ns/instance/list?serviceName=Shop",
-            "/nacos/v1/ns/service/list?pageNo=1&pageSize=9",
-            "/v1/services/Shop",
-            "/v1/services",
-        ] {
+        for path in
+            ["/nacos/v1/ns/instance/list?serviceName=Shop", "/v1/services/Shop", "/v1/services"]
+        {
             scope.spawn(move || assert_eq!(http::get(nacos, path).status, 503, "{path}"));
         }
         // `DnsPort` would repeat a query that fails so late.
@@ -520,8 +517,10 @@ fn a_node_that_has_lost_a_remote_list_fails_requests_until_the_center_is_paused(
         socket.recv(&mut response).expect("a response");
         assert_eq!(response[3] & 0xf, ResponseCode::ServFail.low());
     });
+    provide(&east, "Near", LOCAL);
+    assert_eq!(nacos_names(&east), json!(["Near"]));
+    assert_eq!(dns.code("other.rollcall"), ResponseCode::NXDomain, "it cannot fail over");
     run(&east, "center pause west");
 
     assert!(hosts(&nacos_list(&east, "Shop")).is_empty());
-    assert_eq!(nacos_names(&east), json!([]));
 }

@@ -27,6 +27,9 @@ pub enum Lifetime {
 pub struct HeartbeatDigest(u16);
 
 impl HeartbeatDigest {
+    /// Stands for heartbeats that a node of link protocol 16 has received. It equals no computed digest, and is never published.
+    pub const UNKNOWN: Self = Self(u16::MAX);
+
     /// Computes it from the weight, and from the keys and values in their order.
     pub fn new<'a>(weight: f64, metadata: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
         let bytes = metadata.flat_map(<[&str; 2]>::from).flat_map(|it| it.bytes().chain([0]));

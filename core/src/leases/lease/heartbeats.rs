@@ -62,7 +62,7 @@ impl Heartbeats {
 
     /// Publishes the digest, for the next home of the lease.
     pub(super) fn lifetime(self, terms: &LeaseTerms) -> Lifetime {
-        match (terms.lifetime(), self.differing) {
+        match (terms.lifetime(), self.differing.filter(|&it| it != HeartbeatDigest::UNKNOWN)) {
             (Lifetime::Default, Some(digest)) => Lifetime::Edited(digest),
             (lifetime, _) => lifetime,
         }
@@ -123,7 +123,10 @@ impl Heartbeats {
             return Finding::Nothing;
         }
         let differing = full.digest().filter(|&it| Some(it) != own.digest());
-        if differing == self.differing {
+        if self.differing == Some(HeartbeatDigest::UNKNOWN) {
+            self.differing = differing;
+            differing.map_or(Finding::Nothing, |_| Finding::OtherLifetime)
+        } else if differing == self.differing {
             Finding::Nothing
         } else if next == NextFull::Compared
             && let Some(terms) = own.updated_by(full).filter(|it| it.digest() != own.digest())

@@ -65,19 +65,23 @@ fn a_new_home_keeps_what_the_heartbeats_of_a_listed_instance_lack() {
 
 #[test]
 fn a_scripts_change_outlasts_the_loss_and_the_return_of_each_node() {
-    let mut cluster = TestCluster::new(3);
-    cluster.send(1, register(ADDRESS));
-    cluster.send(1, register(HEAVY));
+    for protocol in [16, 17] {
+        let mut cluster = TestCluster::new(3);
+        cluster.send(1, register(ADDRESS));
+        cluster.send(1, register(HEAVY));
 
-    // With more nodes, the lease is handed over.
-    for node in 4..12 {
-        cluster.start(NodeId(node));
-        cluster.wait(3_000);
-        cluster.beat_often(ADDRESS, false);
+        // With more nodes, the lease is handed over.
+        for node in 4..12 {
+            cluster.protocol = protocol;
+            cluster.start(NodeId(node));
+            cluster.wait(3_000);
+            cluster.protocol = 17;
+            cluster.beat_often(ADDRESS, false);
 
-        assert_eq!(cluster.texts(), [HEAVY]);
+            assert_eq!(cluster.texts(), [HEAVY]);
+        }
+        assert!(cluster.removals.contains(&Cause::Moved));
     }
-    assert!(cluster.removals.contains(&Cause::Moved));
 }
 
 #[test]

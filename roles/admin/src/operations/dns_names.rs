@@ -42,7 +42,10 @@ pub async fn resolve(
     if known.is_pending {
         return None;
     }
-    found.iter_mut().for_each(|it| it.is_incomplete = known.is_unreachable);
+    found
+        .iter_mut()
+        .zip(&sought)
+        .for_each(|(it, search)| it.is_incomplete = known.may_lack(search));
     let mut services = known.iter().peekable();
     if services.peek().is_none() {
         return Some(found);

@@ -17,7 +17,9 @@ use rollcall_core::limits;
 use rollcall_core::session::{ListFinding, SoughtList};
 use rollcall_io::executor::rt;
 use rollcall_io::log_limit::LogLimiter;
+use rollcall_meta_core::auth::Pattern;
 use rollcall_meta_core::centers::{Center, is_discovery};
+use rollcall_protocol::dns::NameSearch;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 
@@ -44,10 +46,8 @@ pub(crate) struct KnownNames {
     pub(super) is_pending: bool,
     /// The names of a center are unknown or outdated.
     pub(crate) is_partial: bool,
-    /// The last request to a center got no answer.
-    pub(super) is_unreachable: bool,
-    /// A center has never answered.
-    pub(crate) is_missing: bool,
+    /// The failover patterns of the centers whose last request got no answer, in lower case.
+    unreachable: Vec<Pattern>,
 }
 
 struct CenterNames {
@@ -79,6 +79,17 @@ impl KnownNames {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &DataInfoId> {
         self.by_center.iter().flat_map(|it| it.iter())
     }
+
+    /// Whether an unreachable center may have a service that the search would find.
+    pub(super) fn may_lack(&self, search: &NameSearch) -> bool {
+        self.unreachable.iter().any(|pattern| match search {
+            NameSearch::IgnoringCase(it) => {
+                let names = [it.data_id(), it.instance_id(), it.group()].map(str::to_lowercase);
+                pattern.covers_names(names.each_ref().map(String::as_str))
+            }
+            NameSearch::Hash(_) => true,
+        })
+    }
 }
 
 impl RemoteNames {
@@ -92,11 +103,13 @@ impl RemoteNames {
         while centers.iter().any(is_awaited) && node.monotonic() < until {
             rt::sleep(POLL_INTERVAL).await;
         }
-        let is_silent = |it: &Rc<CenterNames>| is_awaited(it) || it.is_unreachable.get();
+        let unreachable = centers.iter().filter(|it| it.is_unreachable.get());
+        let patterns = unreachable.flat_map(|it| &it.center.options.failover);
         KnownNames {
             by_center: centers.iter().filter_map(|it| it.names.borrow().clone()).collect(),
-            is_unreachable: centers.iter().any(|it| it.is_unreachable.get()),
-            is_missing: centers.iter().any(|it| is_silent(it) && it.names.borrow().is_none()),
+            unreachable: patterns
+                .map(|it| Pattern::from(&*it.to_string().to_lowercase()))
+                .collect(),
             is_pending: centers.iter().any(|it| is_awaited(it) && it.expires_at.get().is_none()),
             is_partial: centers.iter().any(|it| it.has_failed.get() || it.is_fetching.get()),
         }

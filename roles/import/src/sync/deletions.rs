@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn only_recent_deletions_of_followers_count_and_each_only_once() {
         let now_ms = 2 * limits::SYNC_DELETE_WINDOW.as_millis() as u64;
-        let key = |name| ConfigKey::new("n", "G", name).unwrap();
+        let key = |name| ConfigKey::new("n", "G", name).expect("a valid name");
         let mut deletions = SyncDeletions::default();
         for (name, time_ms, is_by_follower) in [
             ("recent", now_ms - 1, true),
