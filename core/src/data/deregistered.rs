@@ -25,6 +25,7 @@ impl RecentDeregistrations {
     pub(super) fn push(&mut self, now: Instant, service: &DataInfoId, publisher: &Arc<Publisher>) {
         self.bytes += service.len() + publisher.weight();
         self.count += 1;
+        // Bounded by `RECENT_DEREGISTRATION_BYTES_MAX`, in `expire`.
         self.entries.push_back((now, service.clone(), Arc::clone(publisher)));
         self.expire(now);
     }
@@ -36,6 +37,9 @@ impl RecentDeregistrations {
                 || now.since(*at) >= limits::RECENT_DEREGISTRATION_TIME
         }) {
             self.bytes -= service.len() + publisher.weight();
+            if self.entries.is_empty() {
+                self.entries.shrink_to_fit();
+            }
         }
     }
 

@@ -291,7 +291,7 @@ fn a_change_that_exceeds_a_limit_leaves_the_lease_as_it_was() {
         cluster.failures = [over_limit(kind)].into();
         cluster.request(1, &caller(None), register("10.0.0.7:80?v=2"));
 
-        assert_eq!(cluster.send(1, beat(ADDRESS, LIGHT)), RENEWED);
+        assert_eq!(cluster.send(1, beat(ADDRESS, LIGHT)), FULL_DUE);
         assert_eq!(cluster.texts(), [ADDRESS]);
         cluster.wait(30_000);
         assert_eq!(cluster.removals, [Cause::HeartbeatTimeout]);

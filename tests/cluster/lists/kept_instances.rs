@@ -17,8 +17,11 @@ fn send(node: &Rollcall, method: &str, suffix: &str, port: u16, more: &str) -> h
 fn register(node: &Rollcall) {
     for port in PORTS {
         let change = if port % 2 == 1 { "enabled=false" } else { "weight=5" };
+        // No heartbeat names the cluster.
+        let cluster = if port % 3 == 0 { "EAST" } else { "DEFAULT" };
         for more in ["", change] {
-            assert_eq!(send(node, "POST", "", port, more).body, "ok");
+            let more = format!("clusterName={cluster}&{more}");
+            assert_eq!(send(node, "POST", "", port, &more).body, "ok");
         }
     }
 }

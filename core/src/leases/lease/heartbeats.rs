@@ -62,7 +62,7 @@ impl Heartbeats {
 
     /// Publishes the digest, for the next home of the lease.
     pub(super) fn lifetime(self, terms: &LeaseTerms) -> Lifetime {
-        match (terms.lifetime(), self.differing.filter(|&it| it != HeartbeatDigest::UNKNOWN)) {
+        match (terms.lifetime(), self.differing.filter(|_| !self.is_unknown())) {
             (Lifetime::Default, Some(digest)) => Lifetime::Edited(digest),
             (lifetime, _) => lifetime,
         }
@@ -114,16 +114,22 @@ impl Heartbeats {
 
     /// Returns whether the response to a heartbeat asks for a full one.
     pub(in crate::leases) fn take_request(&mut self) -> bool {
-        self.requests_left.checked_sub(1).map(|left| self.requests_left = left).is_some()
+        // A node of link protocol 16 does not pass the request on.
+        self.is_unknown()
+            || self.requests_left.checked_sub(1).map(|left| self.requests_left = left).is_some()
+    }
+
+    fn is_unknown(self) -> bool {
+        self.differing == Some(HeartbeatDigest::UNKNOWN)
     }
 
     pub(in crate::leases) fn on_full(&mut self, own: &LeaseTerms, full: &LeaseTerms) -> Finding {
         let next = std::mem::take(&mut self.next);
-        if next == NextFull::Ignored {
+        if next == NextFull::Ignored && !self.is_unknown() {
             return Finding::Nothing;
         }
         let differing = full.digest().filter(|&it| Some(it) != own.digest());
-        if self.differing == Some(HeartbeatDigest::UNKNOWN) {
+        if self.is_unknown() {
             self.differing = differing;
             differing.map_or(Finding::Nothing, |_| Finding::OtherLifetime)
         } else if differing == self.differing {

@@ -59,7 +59,7 @@ impl LeaseTable {
         listing: &Listing,
         out: &mut Effects,
     ) {
-        let Some((call, write)) = self.unknown.remove(&number) else {
+        let Some((call, mut write)) = self.unknown.remove(&number) else {
             return;
         };
         if self.try_renew(now, wall_ms, call, &write, out) {
@@ -68,7 +68,7 @@ impl LeaseTable {
         // The client may have registered behind a partition, where it can also renew.
         let is_sent_on = self.timers.is_cut_off && full_heartbeat(&write).is_none();
         let listed = match listing {
-            Listing::Found(listed) => self.listed_terms(&write, listed).zip(Some(listed)),
+            Listing::Found(listed) => self.adopt_listed(&mut write, listed).zip(Some(listed)),
             Listing::Absent => None,
             Listing::AbsentFromLastKnown if !is_sent_on => None,
             Listing::AbsentFromLastKnown | Listing::Unknown => {
@@ -104,14 +104,22 @@ impl LeaseTable {
         out.extend(result.map(|result| self.respond(call, result)));
     }
 
-    /// The terms of a listed instance, unless it is no lease, or the list has yet to show its deregistration.
-    fn listed_terms(&self, write: &LeaseWrite, listed: &Publisher) -> Option<LeaseTerms> {
+    /// Directs a heartbeat to a listed instance and returns its terms, unless it is no lease, or the list has yet to show its deregistration.
+    fn adopt_listed(&self, write: &mut LeaseWrite, listed: &Publisher) -> Option<LeaseTerms> {
         let key = LeaseKey::new(&write.request, write.caller.owner_tag());
         let listed_ms = listed.registered.wall_ms() + limits::DEREGISTRATION_SKEW_MS.unsigned_abs();
-        let has_ended = self.ended.stamp_of(&key) >= Some(listed_ms.min(write.stamp));
         let instance = Instance::parse(&listed.boxes.texts().flatten().next()?.to_string_lossy())?;
-        (!has_ended && instance.ephemeral && !listed.holder.connect_id.is_grpc())
-            .then(|| LeaseTerms::of_instance(&Instance { healthy: true, ..instance }))
+        let listed_key = LeaseKey { cluster: instance.cluster.as_str().into(), ..key.clone() };
+        let ended = self.ended.stamp_of(&key).max(self.ended.stamp_of(&listed_key));
+        let has_ended = ended >= Some(listed_ms.min(write.stamp));
+        if has_ended || !instance.ephemeral || listed.holder.connect_id.is_grpc() {
+            return None;
+        }
+        if listed_key != key {
+            write.request.cluster = listed_key.cluster;
+            write.request.action = LeaseAction::Renew { in_any_cluster: true, or_put: None };
+        }
+        Some(LeaseTerms::of_instance(&Instance { healthy: true, ..instance }))
     }
 
     fn is_local(&self, call: CallId) -> bool {

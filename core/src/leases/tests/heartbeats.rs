@@ -75,12 +75,18 @@ fn a_scripts_change_outlasts_the_loss_and_the_return_of_each_node() {
             cluster.protocol = protocol;
             cluster.start(NodeId(node));
             cluster.wait(3_000);
+            for _ in 0..4 * (17 - protocol) {
+                cluster.send(other_than(cluster.holder()), beat(ADDRESS, LIGHT));
+            }
             cluster.protocol = 17;
             cluster.beat_often(ADDRESS, false);
 
             assert_eq!(cluster.texts(), [HEAVY]);
         }
         assert!(cluster.removals.contains(&Cause::Moved));
+        cluster.restart_home();
+        cluster.beat_often(ADDRESS, false);
+        assert_eq!(cluster.texts(), [HEAVY]);
     }
 }
 

@@ -2,8 +2,11 @@
 //!
 //! The copy in this core's shard answers if there is one. Otherwise the service is watched until its list arrives.
 
+use std::sync::Arc;
+
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{CoreId, DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::{Publisher, Publishers};
 
 use super::ServiceHandler;
 use crate::data::Data;
@@ -86,7 +89,8 @@ impl ServiceHandler<'_> {
         } else {
             return Listing::Unknown;
         };
-        list.and_then(|it| it.find(id)).cloned().map_or(otherwise, Listing::Found)
+        let found = list.and_then(|it| it.find(id).or_else(|| find_in_any_cluster(it, id)));
+        found.cloned().map_or(otherwise, Listing::Found)
     }
 
     fn request_list(&mut self, Search { barrier: (core, _), service, since, .. }: &Search) {
@@ -103,4 +107,16 @@ impl ServiceHandler<'_> {
             cluster.request_copies(service, Fallback::AnyCopy);
         }
     }
+}
+
+/// The HTTP instance whose id differs from `id` only in the cluster, which a heartbeat need not name.
+fn find_in_any_cluster<'a>(list: &'a Publishers, id: &RegisterId) -> Option<&'a Arc<Publisher>> {
+    let RegisterId::Text(id) = id else {
+        return None;
+    };
+    let address = &id[..=id.rfind('#')?];
+    list.iter().find(|it| {
+        matches!(&it.register_id, RegisterId::Text(text) if text.starts_with(address))
+            && !it.holder.connect_id.is_grpc()
+    })
 }

@@ -98,7 +98,9 @@ pub(crate) fn other_than_config(name: &str) -> Option<&'static str> {
     let is_copy = is_any_of(extension, &["old", "save", "backup", "tmp"])
         && stem.rsplit_once('.').is_some_and(|(_, it)| known_kind(it).is_ok());
     let is_leftover = is_copy
-        || is_any_of(extension, &["bak", "orig", "rej", "swp", "swo"])
+        || is_any_of(extension, &["bak", "orig", "rej", "swp", "swo", "rpmsave", "rpmnew"])
+        || extension.starts_with("dpkg-")
+        || name == "nohup.out"
         || name.ends_with('~')
         || name.starts_with("~$")
         || name.starts_with('#') && name.ends_with('#')
