@@ -27,14 +27,14 @@ pub enum Lifetime {
 pub struct HeartbeatDigest(u16);
 
 impl HeartbeatDigest {
-    /// Stands for heartbeats that a node of link protocol 16 has received. It equals no computed digest, and is never published.
-    pub const UNKNOWN: Self = Self(u16::MAX);
+    /// Stands for heartbeats that may describe any earlier registration. It equals no computed digest.
+    pub const UNKNOWN: Self = Self(SECONDS_MASK as u16);
 
     /// Computes it from the weight, and from the keys and values in their order.
     pub fn new<'a>(weight: f64, metadata: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
         let bytes = metadata.flat_map(<[&str; 2]>::from).flat_map(|it| it.bytes().chain([0]));
         let hash = bytes.fold(mix(weight.to_bits()), |hash, byte| mix(hash ^ u64::from(byte)));
-        Self((hash & SECONDS_MASK) as u16)
+        Self((hash % SECONDS_MASK) as u16)
     }
 }
 

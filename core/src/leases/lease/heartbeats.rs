@@ -62,7 +62,7 @@ impl Heartbeats {
 
     /// Publishes the digest, for the next home of the lease.
     pub(super) fn lifetime(self, terms: &LeaseTerms) -> Lifetime {
-        match (terms.lifetime(), self.differing.filter(|_| !self.is_unknown())) {
+        match (terms.lifetime(), self.differing) {
             (Lifetime::Default, Some(digest)) => Lifetime::Edited(digest),
             (lifetime, _) => lifetime,
         }
@@ -77,6 +77,10 @@ impl Heartbeats {
         self.next = if is_first_change { NextFull::Compared } else { NextFull::Recorded };
         self.requests_left = 0;
         if before.text != after.text {
+            // No heartbeat has shown whether the previous change came from the SDK or from a script.
+            if !is_first_change && self.differing.is_some() {
+                self.differing = Some(HeartbeatDigest::UNKNOWN);
+            }
             self.on_text_changed(before, after);
             self.requests_left =
                 self.differing.map_or(0, |_| limits::LEASE_FULL_HEARTBEAT_REQUESTS);
@@ -114,27 +118,20 @@ impl Heartbeats {
 
     /// Returns whether the response to a heartbeat asks for a full one.
     pub(in crate::leases) fn take_request(&mut self) -> bool {
-        // A node of link protocol 16 does not pass the request on.
-        self.is_unknown()
-            || self.requests_left.checked_sub(1).map(|left| self.requests_left = left).is_some()
-    }
-
-    fn is_unknown(self) -> bool {
-        self.differing == Some(HeartbeatDigest::UNKNOWN)
+        self.requests_left.checked_sub(1).map(|left| self.requests_left = left).is_some()
     }
 
     pub(in crate::leases) fn on_full(&mut self, own: &LeaseTerms, full: &LeaseTerms) -> Finding {
         let next = std::mem::take(&mut self.next);
-        if next == NextFull::Ignored && !self.is_unknown() {
+        let is_unknown = self.differing == Some(HeartbeatDigest::UNKNOWN);
+        if next == NextFull::Ignored && !is_unknown {
             return Finding::Nothing;
         }
         let differing = full.digest().filter(|&it| Some(it) != own.digest());
-        if self.is_unknown() {
-            self.differing = differing;
-            differing.map_or(Finding::Nothing, |_| Finding::OtherLifetime)
-        } else if differing == self.differing {
+        if differing == self.differing {
             Finding::Nothing
         } else if next == NextFull::Compared
+            && !is_unknown
             && let Some(terms) = own.updated_by(full).filter(|it| it.digest() != own.digest())
         {
             // A delayed heartbeat looks the same, so the next one is compared too.

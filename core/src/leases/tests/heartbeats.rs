@@ -91,6 +91,20 @@ fn a_scripts_change_outlasts_the_loss_and_the_return_of_each_node() {
 }
 
 #[test]
+fn a_scripts_change_outlasts_a_home_that_has_not_seen_the_heartbeats_of_the_previous_change() {
+    const CHANGED_BY_SDK: &str = "10.0.0.7:80?v=2";
+    let mut node = TestCluster::new(1);
+    for text in [ADDRESS, CHANGED_BY_SDK, HEAVY] {
+        node.send(1, register(text));
+    }
+
+    node.restart_home();
+    node.beat_often(CHANGED_BY_SDK, false);
+
+    assert_eq!(node.texts(), [HEAVY]);
+}
+
+#[test]
 fn a_full_heartbeat_restores_the_change_that_a_crash_has_lost() {
     for are_all_full in [false, true] {
         for (before, after) in [(ADDRESS, HEAVY), (HEAVY, ADDRESS)] {
