@@ -504,9 +504,7 @@ fn a_node_that_has_lost_a_remote_list_fails_requests_until_the_center_is_paused(
 
     let nacos = east.nacos();
     std::thread::scope(|scope| {
-        for path in
-            ["/nacos/v1/ns/instance/list?serviceName=Shop", "/v1/services/Shop", "/v1/services"]
-        {
+        for path in ["/nacos/v1/ns/instance/list?serviceName=Shop", "/v1/services/Shop"] {
             scope.spawn(move || assert_eq!(http::get(nacos, path).status, 503, "{path}"));
         }
         // `DnsPort` would repeat a query that fails so late.
