@@ -74,11 +74,12 @@ impl Heartbeats {
         }
         // After one change, a heartbeat that is neither the earlier one nor the instance still shows a missed registration.
         let is_first_change = self.next == NextFull::Ignored && before.text != after.text;
+        // The SDK has sent the full heartbeats for its other instances, so none has shown who made the previous change.
+        let was_asked_in_vain = self.next != NextFull::Ignored && self.requests_left == 0;
         self.next = if is_first_change { NextFull::Compared } else { NextFull::Recorded };
         self.requests_left = 0;
         if before.text != after.text {
-            // No heartbeat has shown whether the previous change came from the SDK or from a script.
-            if !is_first_change && self.differing.is_some() {
+            if was_asked_in_vain && self.differing.is_some() {
                 self.differing = Some(HeartbeatDigest::UNKNOWN);
             }
             self.on_text_changed(before, after);

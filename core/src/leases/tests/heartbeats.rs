@@ -96,6 +96,9 @@ fn a_scripts_change_outlasts_a_home_that_has_not_seen_the_heartbeats_of_the_prev
     let mut node = TestCluster::new(1);
     for text in [ADDRESS, CHANGED_BY_SDK, HEAVY] {
         node.send(1, register(text));
+        for _ in 0..limits::LEASE_FULL_HEARTBEAT_REQUESTS {
+            node.send(1, beat(CHANGED_BY_SDK, LIGHT));
+        }
     }
 
     node.restart_home();
