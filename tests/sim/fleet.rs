@@ -377,6 +377,18 @@ fn the_end_of_a_deregistered_claim_spares_the_next_registration() {
 }
 
 #[test]
+fn a_heartbeat_restores_the_last_of_several_quick_changes() {
+    for seed in [91_001_147, 91_001_459] {
+        crate::world_holds(Scenario::of(seed), seed);
+    }
+}
+
+#[test]
+fn no_list_is_requested_again_for_a_service_that_is_dropped() {
+    crate::world_holds(Scenario::of(93_001_465), 93_001_465);
+}
+
+#[test]
 fn rare_sequences_of_faults_stay_within_the_known_limits() {
     soak_seeds_hold(&[
         39_014_894, 40_003_592, 40_013_537, 41_007_369, 41_016_545, 41_016_701, 41_020_414,

@@ -456,8 +456,9 @@ impl Interests {
     ) {
         self.send_due_bodies(now.monotonic, &is_degraded, rules, stats, actions);
         self.cache.evict(&mut self.watched);
-        self.retry_unanswered(now.monotonic, &is_degraded, actions);
+        // In this order, so that no list is requested for a service that is then dropped.
         self.drop_idle(now.monotonic, &is_degraded, actions);
+        self.retry_unanswered(now.monotonic, &is_degraded, actions);
     }
 
     /// Requests the list of a service, in a version that subscribers accept.
