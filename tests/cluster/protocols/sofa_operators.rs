@@ -131,7 +131,9 @@ fn the_emergency_controls_work_as_documented_on_any_port() {
         run(resume);
         wait_for_switch(&nodes, "false", "");
         assert!(run(list).contains("No client is disabled"));
-        run(disable);
+        let refusal = Cli::line(&format!("emergency {disable}")).at(port).result();
+        assert!(refusal.is_err_and(|it| it.contains("--anyway")), "no such client is connected");
+        run(&format!("{disable} --anyway"));
         assert!(run(list).contains("10.0.0.7  pay  disabled"));
         run(enable);
     }
