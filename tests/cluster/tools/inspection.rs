@@ -98,7 +98,7 @@ fn searches_cover_all_nodes_groups_namespaces_and_protocols() {
         ("10.0.0.1", "shop (DEFAULT_GROUP)"),
         ("10.0.0.2:80", "pay (DEFAULT_GROUP)"),
         ("10.0.0.3", "shop (east)"),
-        ("DB.example", "shop (DEFAULT_GROUP, dev)"),
+        ("DB.invalid", "shop (DEFAULT_GROUP, dev)"),
     ] {
         let found = wait_for_output(asked, &format!("who {address}"), &[service, "on node"]);
         assert_eq!(found.matches("publisher").count(), 1, "{found}");
