@@ -7,7 +7,7 @@
 //! has work, the core sleeps on its [`executor::Wakeup`].
 //!
 //! [`grpc`], [`http`] and [`sockets`] serve other protocols. [`links`] connects nodes.
-//! [`mod@file`] writes the journal, and [`executor::raft_runtime`] runs Raft.
+//! [`mod@file`] writes the journal, [`encryption`] protects files, and [`executor::raft_runtime`] runs Raft.
 //! [`listener`], [`clock`] and [`host`] provide the other host services.
 //!
 //! Invariants:
@@ -24,6 +24,7 @@
 
 pub mod buffer_budget;
 pub mod clock;
+pub mod encryption;
 pub mod executor;
 pub mod file;
 pub mod grpc;

@@ -23,6 +23,7 @@ mod local;
 mod peer_messages;
 mod probe;
 mod relay;
+mod security;
 mod sockets;
 mod table;
 mod tasks;
@@ -59,6 +60,7 @@ pub use exit_watch::{ExitWatch, PeerPort};
 pub use local::LinkEndpoint;
 pub use peer_messages::PeerMessenger;
 pub use probe::refuses_connections;
+pub use security::LinkSecurity;
 pub use table::{Direction, LinkCounts, LinkInfo, LinkTable};
 
 /// A future reply, or `None` if the request cannot be served.

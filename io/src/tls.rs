@@ -12,6 +12,7 @@ mod file_watch;
 mod peer;
 mod revoked_names;
 mod session;
+mod shared_secret;
 mod trust;
 
 use std::fmt;
@@ -38,6 +39,7 @@ pub(crate) use peer::CertificateNames;
 pub use peer::LinkTls;
 pub use revoked_names::RevokedName;
 pub(crate) use session::{TlsBuffers, TlsSession, TlsSessionError};
+pub(crate) use shared_secret::SecretTls;
 pub(crate) use trust::{PeerTrust, TrustCheck, TrustListener, TrustWatch};
 
 /// The first byte of a TLS handshake. No other supported protocol starts with it.

@@ -109,8 +109,8 @@ pub struct NodeRecord {
     pub zone: Name,
     /// The node's relative share of the slots: its number of data cores.
     pub weight: u16,
-    /// The Rollcall version that the node runs, with its failure domain if that is set. Read them
-    /// with [`Self::release`] and [`Self::failure_domain`].
+    /// The Rollcall version that the node runs, with its encryption key and its failure domain if they are set.
+    /// Read them with [`Self::release`], [`Self::encryption_key`] and [`Self::failure_domain`].
     pub version: Name,
     /// Whether this incarnation has the previous one's data, restored from the journal or retained
     /// in memory.
@@ -121,20 +121,30 @@ pub struct NodeRecord {
 /// Separates the failure domain from the version. The record cannot gain a field while it is shared
 /// with earlier releases, and they only display the version.
 const DOMAIN_MARK: &str = "+domain=";
+/// Precedes the id of the encryption key there.
+const KEY_MARK: &str = "+key=";
 
 impl NodeRecord {
-    /// Returns the value of `version` for a node with this failure domain, which may be empty.
-    pub fn version_with_domain(release: &str, failure_domain: &str) -> Name {
-        match failure_domain {
-            "" => release.into(),
-            _ => format!("{release}{DOMAIN_MARK}{failure_domain}").into(),
-        }
+    /// Returns the value of `version` for a node with this encryption key and this failure domain, which may be empty.
+    pub fn version_text(release: &str, key_id: Option<&str>, failure_domain: &str) -> Name {
+        let key = key_id.map_or_else(String::new, |id| format!("{KEY_MARK}{id}"));
+        let domain_mark = if failure_domain.is_empty() { "" } else { DOMAIN_MARK };
+        format!("{release}{key}{domain_mark}{failure_domain}").into()
     }
 
     /// The Rollcall version that the node runs.
     pub fn release(&self) -> &str {
-        let parts = self.version.split_once(DOMAIN_MARK);
-        parts.map_or(&self.version, |(release, _)| release)
+        self.release_and_key().0
+    }
+
+    /// The id of the key with which the node encrypts its data directory.
+    pub fn encryption_key(&self) -> Option<&str> {
+        self.release_and_key().1
+    }
+
+    fn release_and_key(&self) -> (&str, Option<&str>) {
+        let text = self.version.split_once(DOMAIN_MARK).map_or(&*self.version, |it| it.0);
+        text.split_once(KEY_MARK).map_or((text, None), |(release, key)| (release, Some(key)))
     }
 
     /// The group of nodes that may fail together with this one: its zone, unless another is set.

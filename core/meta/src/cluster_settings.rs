@@ -5,8 +5,10 @@
 //! with the same new one.
 
 pub mod deleted_namespaces;
+pub mod purges;
 pub mod sign_outs;
 mod table;
+pub mod upgrade_end;
 
 use std::time::Duration;
 
@@ -54,6 +56,8 @@ pub fn is_record(id: &DataInfoId) -> bool {
             || *id == first_user_id()
             || *id == history_forks_id()
             || *id == nacos_tokens_id()
+            || *id == upgrade_end::id()
+            || purges::TABLE.has_id(id)
             || sign_outs::TABLE.has_id(id)
             || deleted_namespaces::TABLE.has_id(id))
 }

@@ -10,21 +10,21 @@ use std::sync::Arc;
 use rollcall_cluster::handshakes::{PendingHandshakes, Vacancy};
 use rollcall_cluster::limits;
 use rollcall_cluster::link::{
-    DialTarget, Handshake, HandshakeError, Hello, LinkPurpose, LinkRefusal, LinkRefusalReason,
-    NodeIdentity, Peer, TlsMismatch,
+    DialTarget, Handshake, Hello, LinkPurpose, LinkRefusalReason, NodeIdentity, Peer,
 };
 
 use super::dial::PeerRoute;
+use super::errors::HandshakeFailure;
 use super::exit_watch::AcceptedWatches;
 use super::inbox::AcceptedLink;
 use super::local::LinkEndpoint;
 use super::relay;
+use super::security::{LinkSecurity, receive};
 use crate::clock::Clock;
 use crate::executor::rt;
 use crate::runtime;
 use crate::sockets::peer_socket::PeerSocket;
 use crate::sockets::stream::canonical;
-use crate::tls::TrustCheck;
 
 /// The listening side of a node. It stays open until the process ends.
 #[derive(Debug)]
@@ -32,14 +32,6 @@ pub struct PeerListener(());
 
 /// The handshakes in progress on all listeners, each with its remote address and socket.
 type Handshakes = RefCell<PendingHandshakes<(SocketAddr, Rc<PeerSocket>)>>;
-
-/// Why a handshake failed.
-pub(super) enum HandshakeFailure {
-    Failed(HandshakeError),
-    /// The peer disconnected, or the connection failed.
-    Disconnected,
-    TimedOut,
-}
 
 impl PeerListener {
     /// Starts accepting on this executor.
@@ -136,55 +128,15 @@ async fn accept_handshake(
     socket.tune();
     let outcome = async {
         let mut unread = Vec::new();
-        negotiate_tls(local, socket, &mut unread).await?;
-        let peer = drive_handshake(socket, local.answer(), Vec::new(), &mut unread).await?;
+        let security = local.security().accept(socket, &mut unread).await?;
+        let handshake = local.answer(security);
+        let peer = drive_handshake(socket, handshake, Vec::new(), &mut unread).await?;
         Ok((peer, unread))
     };
     let outcome = rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, outcome).await;
     let (peer, unread) = outcome.unwrap_or(Err(HandshakeFailure::TimedOut))?;
     local.on_handshake(&peer, from);
     Ok((peer, unread))
-}
-
-/// Detects TLS from the dialer's first bytes, and performs or refuses the TLS handshake.
-async fn negotiate_tls(
-    local: &LinkEndpoint,
-    socket: &PeerSocket,
-    unread: &mut Vec<u8>,
-) -> Result<(), HandshakeFailure> {
-    let is_tls = loop {
-        if let Some(is_tls) = PeerSocket::is_tls_handshake(unread) {
-            break is_tls;
-        }
-        if socket.read(unread).await.map_err(HandshakeFailure::from_io)? == 0 {
-            return Err(HandshakeFailure::Disconnected);
-        }
-    };
-    match (is_tls, local.tls()) {
-        (true, Some(tls)) => tls_handshake(socket, tls.accept(), unread).await,
-        (true, None) => Err(HandshakeFailure::tls(TlsMismatch::LocalHasNone)),
-        (false, Some(tls)) if tls.is_required => {
-            socket.refuse(LinkRefusalReason::Tls);
-            Err(HandshakeFailure::tls(TlsMismatch::PeerHasNone))
-        }
-        (false, _) => Ok(()),
-    }
-}
-
-async fn tls_handshake(
-    socket: &PeerSocket,
-    tls: Result<(rustls::Connection, TrustCheck), rustls::Error>,
-    unread: &mut Vec<u8>,
-) -> Result<(), HandshakeFailure> {
-    let failure = |why: String| HandshakeFailure::tls(TlsMismatch::Handshake(why.into()));
-    let (tls, trust) = tls.map_err(|error| failure(error.to_string()))?;
-    let outcome = socket.start_tls(tls, unread).await.map(|()| socket.set_trust(trust));
-    outcome.map_err(|error| match error.get_ref() {
-        Some(why) => failure(why.to_string()),
-        None => {
-            failure("the peer closed the connection; it probably has no certificate".to_owned())
-        }
-    })
 }
 
 fn reject(local: &LinkEndpoint, socket: &PeerSocket, from: SocketAddr, failure: &HandshakeFailure) {
@@ -216,16 +168,15 @@ fn admit(local: &LinkEndpoint, socket: &PeerSocket, peer: Peer, unread: Vec<u8>,
     }
 }
 
-/// Performs the dialing side's handshake. It uses TLS if this node has it, unless the caller asks
-/// for plaintext.
+/// Performs the dialing side's handshake.
 pub(super) async fn dial_handshake(
     local: &LinkEndpoint,
     socket: &PeerSocket,
     target: DialTarget,
     purpose: LinkPurpose,
-    is_plaintext: bool,
+    security: LinkSecurity,
 ) -> Result<(Peer, Vec<u8>), HandshakeFailure> {
-    dial_with(local, socket, is_plaintext, || local.hello(target, purpose)).await
+    dial_with(local, socket, security, || local.hello(target, purpose)).await
 }
 
 /// Returns the node at the other end of a connection, and closes it. The handshake is that of a
@@ -234,7 +185,7 @@ pub(super) async fn dial_handshake(
 pub(super) async fn identity_handshake(
     local: &LinkEndpoint,
     route: &PeerRoute,
-    is_tls: bool,
+    security: LinkSecurity,
     cluster_id: Option<u64>,
 ) -> Result<NodeIdentity, HandshakeFailure> {
     let hello = || {
@@ -243,7 +194,7 @@ pub(super) async fn identity_handshake(
         hello.identity.cluster_id = cluster_id;
         hello
     };
-    let outcome = dial_with(local, &route.socket, !is_tls, hello);
+    let outcome = dial_with(local, &route.socket, security, hello);
     let outcome = rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, outcome).await;
     route.socket.end();
     let (peer, _) = outcome.unwrap_or(Err(HandshakeFailure::TimedOut))?;
@@ -254,15 +205,13 @@ pub(super) async fn identity_handshake(
 async fn dial_with(
     local: &LinkEndpoint,
     socket: &PeerSocket,
-    is_plaintext: bool,
+    security: LinkSecurity,
     hello: impl FnOnce() -> Hello,
 ) -> Result<(Peer, Vec<u8>), HandshakeFailure> {
     let mut unread = Vec::new();
-    if let Some(tls) = local.tls().filter(|_| !is_plaintext) {
-        tls_handshake(socket, tls.dial(), &mut unread).await?;
-    }
+    local.security().dial(socket, security, &mut unread).await?;
     let mut first = Vec::new();
-    let handshake = local.dial(hello(), &mut first);
+    let handshake = local.dial(hello(), security, &mut first);
     let peer = drive_handshake(socket, handshake, first, &mut unread).await?;
     Ok((peer, unread))
 }
@@ -292,9 +241,7 @@ async fn drive_handshake(
                 None => Ok(peer),
             };
         }
-        if socket.read(unread).await.map_err(HandshakeFailure::from_io)? == 0 {
-            return Err(HandshakeFailure::Disconnected);
-        }
+        receive(socket, unread).await?;
     }
 }
 
@@ -305,21 +252,4 @@ async fn send(socket: &PeerSocket, out: &mut Vec<u8>) -> Result<(), HandshakeFai
     }
     out.clear();
     Ok(())
-}
-
-impl HandshakeFailure {
-    fn tls(fault: TlsMismatch) -> Self {
-        Self::Failed(LinkRefusal::Tls(fault).into())
-    }
-
-    /// Classifies an I/O error. A peer that distrusts our certificate sends a TLS alert in place of
-    /// data.
-    fn from_io(error: io::Error) -> Self {
-        match error.get_ref() {
-            Some(cause) if cause.is::<rustls::Error>() => {
-                Self::tls(TlsMismatch::Handshake(cause.to_string().into()))
-            }
-            _ => Self::Disconnected,
-        }
-    }
 }

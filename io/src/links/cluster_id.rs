@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 
 use rollcall_cluster::link::{HandshakeError, LinkRefusal, LinkRefusalReason, NodeIdentity};
 
+use super::security::LinkSecurity;
 use super::acceptor::identity_handshake;
 use super::dial::{DialError, connect, resolve};
 use super::local::LinkEndpoint;
@@ -58,7 +59,7 @@ impl ClusterIds {
 pub(super) async fn find_foreign(
     local: &LinkEndpoint,
     address: &str,
-    is_tls: bool,
+    security: LinkSecurity,
     failure: &DialError,
     previous: Option<u64>,
 ) -> Option<u64> {
@@ -72,7 +73,7 @@ pub(super) async fn find_foreign(
     let ours = local.identity().cluster_id?;
     let mut result = previous;
     for address in resolve(address).await.unwrap_or_default() {
-        match identify_any(local, address, is_tls).await {
+        match identify_any(local, address, security).await {
             Ok(found) if found.cluster_id.is_some_and(|id| id != ours) => return found.cluster_id,
             Ok(found) => {
                 check_generation(local, &found);
@@ -99,8 +100,8 @@ fn check_generation(local: &LinkEndpoint, peer: &NodeIdentity) {
 async fn identify_any(
     local: &LinkEndpoint,
     address: SocketAddr,
-    is_tls: bool,
+    security: LinkSecurity,
 ) -> Result<NodeIdentity, DialError> {
     let route = connect(address).await?;
-    Ok(identity_handshake(local, &route, is_tls, None).await?)
+    Ok(identity_handshake(local, &route, security, None).await?)
 }

@@ -167,15 +167,14 @@ impl PathProbe {
     async fn try_direct(self: Rc<Self>, address: SocketAddr) {
         if let Ok(route) = connect(address).await {
             self.is_answered.set(true);
-            let _ = identity_handshake(&self.local, &route, self.link.is_tls, None).await;
+            let _ = identity_handshake(&self.local, &route, self.link.security, None).await;
         }
     }
 
     async fn try_relay(&self, relay: &LinkInfo) -> Option<()> {
         let (local, target) = (&*self.local, self.target());
         let socket = relay::request_relay(local, relay, &target).await?.socket;
-        let is_plaintext = !self.link.is_tls;
-        let handshake = dial_handshake(local, &socket, target, LinkPurpose::RELAY, is_plaintext);
+        let handshake = dial_handshake(local, &socket, target, LinkPurpose::RELAY, self.link.security);
         let (peer, _) = handshake.await.ok()?;
         if self.is_suspected() {
             let relay = relay.hello.identity.name.clone();

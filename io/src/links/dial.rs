@@ -20,8 +20,9 @@ use rollcall_cluster::link::{
 use rollcall_protocol::model::names::NodeId;
 use rollcall_protocol::support::backoff::Backoff;
 
-use super::acceptor::{HandshakeFailure, dial_handshake, identity_handshake};
-use super::errors::LinkEnd;
+use super::security::LinkSecurity;
+use super::acceptor::{dial_handshake, identity_handshake};
+use super::errors::{HandshakeFailure, LinkEnd};
 use super::link::NodeLink;
 use super::local::LinkEndpoint;
 use super::table::{Direction, LinkInfo};
@@ -43,8 +44,8 @@ pub(super) struct Dialer {
     link: RefCell<Option<Rc<NodeLink>>>,
     /// A direct connection that replaces a relayed or misdirected link.
     direct: RefCell<Option<PeerRoute>>,
-    /// The peer did not accept TLS, and TLS is optional.
-    is_plaintext: Cell<bool>,
+    /// What to use because the peer has not accepted the preferred protection.
+    fallback: Cell<Option<LinkSecurity>>,
     /// The id of the other cluster, if that is why the latest attempt failed.
     foreign_cluster: Cell<Option<u64>>,
     pause: Pause,
@@ -75,7 +76,7 @@ pub(super) enum DialError {
 
 impl DialError {
     /// Selects the failure to act on when two addresses of a name fail. A refusal explains the
-    /// most, and one about TLS allows a retry in plaintext.
+    /// most, and one about TLS allows a retry with other protection.
     fn or_later(self, later: Self) -> Self {
         match self {
             Self::Refused(_) if !later.is_about_tls() => self,
@@ -115,7 +116,7 @@ impl Dialer {
             is_active: Cell::new(true),
             link: RefCell::default(),
             direct: RefCell::default(),
-            is_plaintext: Cell::default(),
+            fallback: Cell::default(),
             foreign_cluster: Cell::default(),
             pause: Pause::default(),
             last_logged: RefCell::default(),
@@ -187,25 +188,38 @@ impl Dialer {
                     }
                 }
                 Err(failure) => {
-                    let is_about_tls = failure.is_about_tls();
-                    self.find_foreign_cluster(&links.0.local, &failure).await;
-                    self.log_failure(&links, failure);
-                    let is_tls_optional = links.0.local.tls().is_some_and(|tls| !tls.is_required);
-                    if is_about_tls && is_tls_optional && !self.is_plaintext.replace(true) {
+                    if self.on_failure(&links, failure).await {
                         continue;
                     }
                 }
             }
-            self.is_plaintext.set(false);
+            self.fallback.take();
             if self.is_active.get() {
                 self.pause.wait(backoff.next_delay(random())).await;
             }
         }
     }
 
+    fn security(&self, local: &LinkEndpoint) -> LinkSecurity {
+        self.fallback.get().unwrap_or_else(|| local.security().preferred())
+    }
+
+    /// Reports a failure. Returns whether the next attempt uses other protection, and so starts at once.
+    async fn on_failure(&self, links: &Links, failure: DialError) -> bool {
+        let (local, tried) = (&links.0.local, self.security(&links.0.local));
+        let fallback = local.security().fallback(tried).filter(|_| failure.is_about_tls());
+        // A node of the previous release always declines TLS with the secret.
+        if fallback.is_none() || tried != LinkSecurity::Secret {
+            self.find_foreign_cluster(local, &failure).await;
+            self.log_failure(links, failure);
+        }
+        self.fallback.set(fallback);
+        fallback.is_some()
+    }
+
     async fn find_foreign_cluster(&self, local: &LinkEndpoint, failure: &DialError) {
-        let (is_tls, previous) = (!self.is_plaintext.get(), self.foreign_cluster.get());
-        let found = cluster_id::find_foreign(local, &self.address, is_tls, failure, previous);
+        let (security, previous) = (self.security(local), self.foreign_cluster.get());
+        let found = cluster_id::find_foreign(local, &self.address, security, failure, previous);
         self.foreign_cluster.set(found.await);
     }
 
@@ -250,20 +264,20 @@ impl Dialer {
             None => self.target.clone(),
         };
         if links.0.local.relay_to(&target).is_some()
-            && let Some(link) = self.establish_relayed(links, &target).await
+            && let Some(link) = self.establish_relayed(links, &target).await?
         {
             return Ok(link);
         }
         match self.establish_direct(links).await {
             Err(DialError::NoRoute(why)) => {
-                let relayed = self.establish_relayed(links, &target).await;
+                let relayed = self.establish_relayed(links, &target).await?;
                 relayed.ok_or(DialError::NoRoute(why))
             }
             // A firewall may have refused. If the node has only just started, it needs no relay.
             Err(DialError::Closed(why)) => match relay::find_route(&links.0.local, &target).await {
                 Some(route) => match connect_to_any(&self.address).await {
                     Some(direct) => self.handshake(links, direct).await,
-                    None => self.link_through(links, route).await.ok_or(DialError::Closed(why)),
+                    None => self.link_through(links, route).await?.ok_or(DialError::Closed(why)),
                 },
                 None => Err(DialError::Closed(why)),
             },
@@ -275,17 +289,26 @@ impl Dialer {
         self: &Rc<Self>,
         links: &Links,
         target: &DialTarget,
-    ) -> Option<Rc<NodeLink>> {
-        self.link_through(links, relay::find_route(&links.0.local, target).await?).await
+    ) -> Result<Option<Rc<NodeLink>>, DialError> {
+        match relay::find_route(&links.0.local, target).await {
+            Some(route) => self.link_through(links, route).await,
+            None => Ok(None),
+        }
     }
 
+    /// A failure is an error only if other protection may succeed on the same route.
     async fn link_through(
         self: &Rc<Self>,
         links: &Links,
         route: PeerRoute,
-    ) -> Option<Rc<NodeLink>> {
-        let relay = route.relay.clone();
-        let link = self.handshake(links, route).await.ok()?;
+    ) -> Result<Option<Rc<NodeLink>>, DialError> {
+        let (relay, local) = (route.relay.clone(), &links.0.local);
+        let has_fallback = local.security().fallback(self.security(local)).is_some();
+        let link = match self.handshake(links, route).await {
+            Ok(link) => link,
+            Err(failure) if has_fallback && failure.is_about_tls() => return Err(failure),
+            Err(_) => return Ok(None),
+        };
         let peer = &*link.peer().hello.identity.name;
         tracing::warn!(
             target: "rollcall_io::links::dial",
@@ -294,7 +317,7 @@ impl Dialer {
             "peer reachable only through a relay; check the network between the two nodes"
         );
         rt::spawn(Rc::clone(self).retry_direct(Rc::clone(&link)));
-        Some(link)
+        Ok(Some(link))
     }
 
     async fn establish_direct(&self, links: &Links) -> Result<Rc<NodeLink>, DialError> {
@@ -335,7 +358,7 @@ impl Dialer {
             let addresses = resolve(&self.address).await.unwrap_or_default();
             let has_moved = !addresses.contains(&info.address);
             for address in addresses {
-                if let Ok(found) = identify(&links.0.local, address, info.is_tls).await
+                if let Ok(found) = identify(&links.0.local, address, info.security).await
                     && found.node != info.hello.identity.node
                     && (has_moved || self.target.matches(&found))
                     && let Ok(route) = connect(address).await
@@ -359,7 +382,7 @@ impl Dialer {
         let local = &links.0.local;
         let (target, purpose) = (self.target.clone(), links.0.purpose);
         let outcome =
-            dial_handshake(local, &route.socket, target, purpose, self.is_plaintext.get());
+            dial_handshake(local, &route.socket, target, purpose, self.security(local));
         let outcome = rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, outcome).await;
         let why = match outcome.unwrap_or(Err(HandshakeFailure::TimedOut)) {
             Ok((peer, unread)) => {
@@ -415,11 +438,11 @@ pub(super) async fn peer_addresses(link: &LinkInfo) -> Vec<SocketAddr> {
 pub(super) async fn identify(
     local: &LinkEndpoint,
     address: SocketAddr,
-    is_tls: bool,
+    security: LinkSecurity,
 ) -> Result<NodeIdentity, DialError> {
     let route = connect(address).await?;
     let cluster_id = local.identity().cluster_id;
-    Ok(identity_handshake(local, &route, is_tls, cluster_id).await?)
+    Ok(identity_handshake(local, &route, security, cluster_id).await?)
 }
 
 fn classify_connect_error(error: std::io::Error) -> DialError {

@@ -1,9 +1,9 @@
-//! Why a message was not sent, a request got no reply, or a link ended.
+//! Why a handshake failed, a message was not sent, a request got no reply, or a link ended.
 
 use std::time::Duration;
 
 use rollcall_cluster::limits;
-use rollcall_cluster::link::{LinkFrameError, LinkRefusalReason};
+use rollcall_cluster::link::{HandshakeError, LinkFrameError, LinkRefusal, LinkRefusalReason, TlsMismatch};
 use rollcall_cluster::send_queue::Overload;
 
 use crate::tls::Distrust;
@@ -105,4 +105,35 @@ pub(super) enum LinkEnd {
     /// A reload of the TLS files has ended the trust in the peer.
     #[error("{0}")]
     Distrusted(Distrust),
+}
+
+/// Why a handshake failed.
+pub(super) enum HandshakeFailure {
+    Failed(HandshakeError),
+    /// The peer disconnected, or the connection failed.
+    Disconnected,
+    TimedOut,
+}
+
+impl HandshakeFailure {
+    pub(super) fn tls(fault: TlsMismatch) -> Self {
+        LinkRefusal::Tls(fault).into()
+    }
+
+    /// Classifies an I/O error. A peer that distrusts our certificate sends a TLS alert in place of
+    /// data.
+    pub(super) fn from_io(error: std::io::Error) -> Self {
+        match error.get_ref() {
+            Some(cause) if cause.is::<rustls::Error>() => {
+                Self::tls(TlsMismatch::Handshake(cause.to_string().into()))
+            }
+            _ => Self::Disconnected,
+        }
+    }
+}
+
+impl From<LinkRefusal> for HandshakeFailure {
+    fn from(refusal: LinkRefusal) -> Self {
+        Self::Failed(refusal.into())
+    }
 }

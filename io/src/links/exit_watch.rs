@@ -17,6 +17,7 @@ use rollcall_cluster::limits;
 use rollcall_cluster::link::{DialTarget, LinkPurpose};
 use rollcall_protocol::model::names::NodeId;
 
+use super::security::LinkSecurity;
 use super::acceptor::dial_handshake;
 use super::dial::{DialError, connect, identify, peer_addresses};
 use super::local::LinkEndpoint;
@@ -38,7 +39,7 @@ pub struct ExitWatch {
 pub struct PeerPort {
     pub(super) node: NodeId,
     pub(super) address: SocketAddr,
-    pub(super) is_tls: bool,
+    pub(super) security: LinkSecurity,
 }
 
 /// The exit watches that other nodes have dialed, one for each node.
@@ -60,7 +61,7 @@ impl ExitWatch {
             };
             let (socket, target) = (route.socket, DialTarget::Node { node, incarnation: None });
             let handshake =
-                dial_handshake(local, &socket, target, LinkPurpose::EXIT_WATCH, !link.is_tls);
+                dial_handshake(local, &socket, target, LinkPurpose::EXIT_WATCH, link.security);
             if let Some(Ok((peer, _))) =
                 rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, handshake).await
                 && peer.hello.identity.node == node
@@ -68,7 +69,7 @@ impl ExitWatch {
                 socket.keep_alive(limits::EXIT_WATCH_KEEPALIVE);
                 return Some(Self {
                     socket,
-                    port: PeerPort { node, address, is_tls: link.is_tls },
+                    port: PeerPort { node, address, security: link.security },
                 });
             }
             socket.end();
@@ -95,7 +96,7 @@ impl PeerPort {
                 continue;
             }
             probes += 1;
-            match identify(local, self.address, self.is_tls).await {
+            match identify(local, self.address, self.security).await {
                 Err(DialError::Closed(_)) => return !is_linked(),
                 // The listener of an exiting process can outlive its links for a moment.
                 Err(DialError::Network(_) | DialError::Refused(_)) => {}

@@ -15,6 +15,7 @@ use rollcall_cluster::link::{
 };
 use rollcall_cluster::peer_message::{PeerDecoder, PeerEncoder};
 
+use super::security::LinkSecurity;
 use super::cluster_id::ClusterIds;
 use super::dial::PeerRoute;
 use super::errors::{LinkEnd, LinkRequestError, SendError, StreamError};
@@ -128,7 +129,7 @@ impl NodeLink {
             protocol: peer.protocol,
             address,
             relay,
-            is_tls: socket.is_tls(),
+            security: LinkSecurity::of(&socket),
             age: Duration::ZERO,
             queue_bytes: 0,
             queue_age: Duration::ZERO,

@@ -15,6 +15,7 @@ use rollcall_cluster::link::{
 
 use super::cut::RecentCuts;
 use super::inbox::{AcceptedLink, LinkInbox, LinkMail};
+use super::security::{LinkSecurity, SecurityOptions};
 use super::table::LinkTable;
 use crate::clock::Clock;
 use crate::host::random_bytes;
@@ -27,7 +28,7 @@ pub struct LinkEndpoint {
     cluster_changes: AtomicU64,
     recent_cuts: Mutex<RecentCuts>,
     secret: Option<Secret>,
-    tls: Option<LinkTls>,
+    security: SecurityOptions,
     link_table: Arc<LinkTable>,
     inboxes: Mutex<BTreeMap<LinkPurpose, Arc<LinkInbox>>>,
     refusal_log: Mutex<KeyedLogLimiter<(IpAddr, LinkRefusalReason)>>,
@@ -42,8 +43,8 @@ impl LinkEndpoint {
             cluster_changes: AtomicU64::new(identity.cluster_id.is_some().into()),
             identity: Mutex::new(identity),
             recent_cuts: Mutex::default(),
+            security: SecurityOptions::new(secret.as_ref(), tls),
             secret,
-            tls,
             link_table: Arc::default(),
             inboxes: Mutex::default(),
             refusal_log: Mutex::default(),
@@ -101,8 +102,14 @@ impl LinkEndpoint {
         &self.link_table
     }
 
-    pub(super) fn tls(&self) -> Option<&LinkTls> {
-        self.tls.as_ref()
+    /// Ends the exception for the previous release: if this node has the cluster secret, it neither
+    /// dials nor accepts another link in plaintext.
+    pub fn refuse_plaintext(&self) {
+        self.security.refuse_plaintext();
+    }
+
+    pub(super) fn security(&self) -> &SecurityOptions {
+        &self.security
     }
 
     /// How often the cluster id has been set to another value. Links read it without a lock.
@@ -158,13 +165,13 @@ impl LinkEndpoint {
         lock(&self.inboxes).contains_key(&purpose)
     }
 
-    pub(super) fn dial(&self, hello: Hello, out: &mut Vec<u8>) -> Handshake {
-        Handshake::dial(hello, self.secret.clone(), random_bytes(), out)
+    pub(super) fn dial(&self, hello: Hello, security: LinkSecurity, out: &mut Vec<u8>) -> Handshake {
+        Handshake::dial(hello, self.secret.clone(), random_bytes(), out).over(self.security.plaintext(security))
     }
 
-    pub(super) fn answer(&self) -> Handshake {
+    pub(super) fn answer(&self, security: LinkSecurity) -> Handshake {
         let hello = self.hello(DialTarget::Address("".into()), LinkPurpose::default());
-        Handshake::accept(hello, self.secret.clone(), random_bytes())
+        Handshake::accept(hello, self.secret.clone(), random_bytes()).over(self.security.plaintext(security))
     }
 
     pub(super) fn hello(&self, target: DialTarget, purpose: LinkPurpose) -> Hello {

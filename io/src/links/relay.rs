@@ -18,6 +18,7 @@ use rollcall_cluster::link::{
     DialTarget, LinkFrame, LinkFrameKind, LinkNotice, LinkPurpose, Peer, decode,
 };
 
+use super::security::LinkSecurity;
 use super::acceptor::dial_handshake;
 use super::cut;
 use super::dial::{PeerRoute, connect_to_any};
@@ -74,7 +75,7 @@ pub(super) async fn request_relay(
     let relay = &link.hello.identity;
     let PeerRoute { socket, address, .. } = connect_to_any(&relay.advertised.links).await?;
     let relay_node = DialTarget::Node { node: relay.node, incarnation: None };
-    let handshake = dial_handshake(local, &socket, relay_node, LinkPurpose::RELAY, !link.is_tls);
+    let handshake = dial_handshake(local, &socket, relay_node, LinkPurpose::RELAY, link.security);
     let (peer, mut unread) = handshake.await.ok()?;
     let mut request = Vec::new();
     let body = &target.encode();
@@ -107,7 +108,7 @@ pub(super) async fn serve(
         purpose: LinkPurpose::RELAY,
         address: from,
         relay: None,
-        is_tls: near.is_tls(),
+        security: LinkSecurity::of(&near),
         age: Duration::ZERO,
         queue_bytes: 0,
         queue_age: Duration::ZERO,

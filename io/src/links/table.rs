@@ -13,6 +13,7 @@ use rollcall_cluster::send_queue::Backlog;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::NodeId;
 
+use super::security::LinkSecurity;
 use crate::clock::Clock;
 
 /// Which side dialed a link.
@@ -51,8 +52,7 @@ pub struct LinkInfo {
     pub address: SocketAddr,
     /// The relaying node, if there is one.
     pub relay: Option<Box<str>>,
-    /// Whether the link uses TLS.
-    pub is_tls: bool,
+    pub security: LinkSecurity,
     /// How long it has been up.
     pub age: Duration,
     /// Bytes waiting to be sent, encoded or not.

@@ -80,6 +80,11 @@ impl PeerSocket {
         Ok(())
     }
 
+    /// Whether the peer is a node that has presented a certificate.
+    pub(crate) fn has_certificate(&self) -> bool {
+        self.trust.borrow().is_some()
+    }
+
     /// Whether the connection uses TLS.
     pub(crate) fn is_tls(&self) -> bool {
         self.tls.borrow().is_some()
@@ -100,8 +105,9 @@ impl PeerSocket {
         self.trust.borrow().clone()
     }
 
-    /// The error if the peer's certificate is not valid for `node`.
+    /// The error if the peer has a certificate that is not valid for `node`.
     pub(crate) fn certificate_mismatch(&self, node: &NodeIdentity) -> Option<TlsMismatch> {
+        self.trust.borrow().as_ref()?;
         let names = CertificateNames::of(self.tls.borrow().as_ref()?);
         let NodeIdentity { name, cluster, .. } = node;
         (!names.covers(name, cluster)).then(|| TlsMismatch::WrongName {

@@ -12,7 +12,7 @@ use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{
     CertificateError, ClientConfig, ClientConnection, Connection, DigitallySignedStruct,
-    ServerConfig, ServerConnection, SignatureScheme, version,
+    ServerConfig, SignatureScheme, version,
 };
 use x509_parser::extensions::GeneralName;
 
@@ -29,7 +29,7 @@ const PLACEHOLDER_NAME: &str = "node";
 pub struct LinkTls {
     /// This node's certificate, and how peers are verified.
     pub credentials: Arc<TlsCredentials>,
-    /// Whether plaintext peers are refused.
+    /// Whether peers without a certificate are refused.
     pub is_required: bool,
 }
 
@@ -42,10 +42,10 @@ impl LinkTls {
         Ok((ClientConnection::new(self.configs()?.client, name)?.into(), trust))
     }
 
-    /// Creates the session for an inbound link.
-    pub(crate) fn accept(&self) -> Result<(Connection, TrustCheck), rustls::Error> {
+    /// The configuration for an inbound link.
+    pub(crate) fn accept(&self) -> Result<(Arc<ServerConfig>, TrustCheck), rustls::Error> {
         let trust = TrustCheck::new(&self.credentials, PeerRole::Node(TlsSide::Client));
-        Ok((ServerConnection::new(self.configs()?.server)?.into(), trust))
+        Ok((self.configs()?.server, trust))
     }
 
     fn configs(&self) -> Result<PeerTlsConfigs, rustls::Error> {

@@ -18,6 +18,7 @@ use rollcall_cluster::slots::{NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
 use rollcall_core::session::introduction::SharedClusterId;
 use rollcall_core::worker::client_move::ClientMove;
+use rollcall_io::encryption::Keyring;
 use rollcall_io::links::LinkEndpoint;
 use rollcall_io::tls::TlsClientFiles;
 use rollcall_meta_core::cluster::NodeRecord as Listed;
@@ -196,6 +197,8 @@ pub struct NodeFacts {
     pub sofa_format: SofaFormat,
     /// How the node verifies other data centers, if it has a certificate authority.
     pub trust: Option<Arc<TlsClientFiles>>,
+    /// The keys of the data directory and of backups.
+    pub keys: Arc<Keyring>,
     /// The config entries.
     pub configs: ConfigStoreFacts,
     /// The history of changes, unless it is off.

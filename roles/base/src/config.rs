@@ -19,6 +19,7 @@ mod compatibility;
 mod data;
 mod data_dir;
 mod dns;
+mod encryption;
 mod error;
 mod first_user;
 mod listen;
@@ -47,6 +48,7 @@ pub use centers::{DataCenters, center_server};
 pub use cluster::{COPIES, ClusterConfig, LINK_PORT, MetaNode};
 pub use data::{DataConfig, JournalMode};
 pub use dns::DnsConfig;
+pub use encryption::{CREDENTIALS_VARIABLE, EncryptionConfig, KEY_CREDENTIALS, parse_key};
 pub use error::{ConfigError, ConfigErrors, SettingOrigin, environment_variable};
 pub use first_user::FirstUser;
 pub use listen::{Listen, ListenOrOff};
@@ -82,6 +84,8 @@ pub struct Config {
     pub cluster: ClusterConfig,
     /// Certificates and the TLS mode of each port.
     pub tls: TlsConfig,
+    /// Encryption of the data directory and of backups.
+    pub encryption: EncryptionConfig,
     /// Unauthenticated access from other hosts.
     pub access: AccessConfig,
     /// Access to the admin API.
@@ -165,6 +169,7 @@ impl Config {
             nacos: NacosConfig::read(settings, bind),
             dns: DnsConfig::read(settings, bind),
             cluster: ClusterConfig::read(settings, &node),
+            encryption: EncryptionConfig::read(settings, &node.data_dir),
             node,
             tls: TlsConfig::read(settings),
             access: AccessConfig::read(settings),
@@ -253,11 +258,11 @@ impl Config {
         })
     }
 
-    /// Warns of plaintext peer links. The cluster secret authenticates but does not encrypt.
+    /// Warns of plaintext peer links.
     fn plaintext_links_warning(&self) -> Option<String> {
         let leaves = self.cluster.is_enabled() && self.cluster.leaves_this_host();
-        (leaves && self.tls.links == TlsMode::Off).then(|| {
-            "traffic between nodes is not encrypted: set [tls] certificate, key and authority unless the network is trusted"
+        (leaves && self.tls.links == TlsMode::Off && !self.cluster.has_secret()).then(|| {
+            "traffic between nodes is not encrypted: set [cluster] secret_file unless the network is trusted"
                 .to_owned()
         })
     }

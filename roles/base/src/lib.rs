@@ -12,6 +12,7 @@ pub mod centers;
 pub mod config;
 pub mod config_store;
 pub mod data;
+pub mod encrypted_file;
 pub mod host;
 pub mod http;
 pub mod log;

@@ -15,6 +15,7 @@ use rollcall_meta_core::MetaState;
 use rollcall_raft::raft::RaftFile;
 use rollcall_raft::store::SettingsStore;
 
+use crate::encryption::CheckedDirectory;
 use crate::error::StartError;
 use crate::{clock, login_setup, membership, time_scale};
 
@@ -34,9 +35,15 @@ pub(crate) struct PersistedState {
     pub(crate) local_token: Option<MaskedString>,
 }
 
-/// Locks the data directory, and selects the cluster secret with which it was used.
+/// Locks the data directory, gives its files the node's key, and selects the cluster secret with which it was used.
 pub(crate) fn lock_directory(config: &mut Config) -> Result<DataDirectory, StartError> {
-    let directory = DataDirectory::lock(&config.node.data_dir).map_err(StartError::unavailable)?;
+    let (path, keyring) = (&config.node.data_dir, &config.encryption.keys);
+    // Locking writes a file, so the check comes first, unless another process may be writing.
+    let check = || CheckedDirectory::open(path, keyring);
+    let is_idle = path.is_dir() && !DataDirectory::is_locked(path);
+    let checked = is_idle.then(check).transpose()?;
+    let directory = DataDirectory::lock(path).map_err(StartError::unavailable)?;
+    checked.map_or_else(check, Ok)?.convert(path, keyring)?;
     let is_member = directory.path().join(membership::node_id::FILE).exists();
     keys::keep_undecoded_secret(config, directory.path(), is_member)
         .map_err(StartError::unavailable)?;
@@ -80,7 +87,7 @@ pub(crate) fn open_settings(
     config: &Config,
     directory: &DataDirectory,
 ) -> Result<(SettingsStore, Arc<MetaState>), StartError> {
-    let opened = SettingsStore::open(directory.path());
+    let opened = SettingsStore::open(directory.path(), &config.encryption.keys);
     let (mut store, mut admin_state) = opened.map_err(StartError::unavailable)?;
     if !config.cluster.is_enabled() && store.cluster().is_some() {
         let written = store.replace(&admin_state, None);

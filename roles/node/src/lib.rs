@@ -13,6 +13,7 @@ mod core_client;
 mod core_plan;
 mod cores;
 mod data_directory;
+mod encryption;
 mod engine_setup;
 mod error;
 mod history;

@@ -150,7 +150,7 @@ fn missing_record(config: &Config, state: &MetaState) -> Option<MetaCommand> {
 
 /// The command that creates the user. It hashes the password, which is slow.
 fn command(config: &Config) -> Result<MetaCommand, String> {
-    let root = keys::root_secret(&config.cluster, &config.node.data_dir);
+    let root = keys::root_secret(config, &config.node.data_dir);
     let root = root.map_err(|it| it.to_string())?;
     let command = root.zip(config.access.first_user.as_ref()).and_then(|(root, user)| {
         let salt = password_salt(&root, &user.name);

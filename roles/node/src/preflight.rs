@@ -17,6 +17,7 @@ use rustix::fs::{Access, access};
 use super::membership::node_id;
 use crate::core_plan::assign_cores;
 use crate::data_directory::{check_settings_lost, inspect_journals};
+use crate::encryption::CheckedDirectory;
 use crate::error::StartError;
 
 /// What the checks found, apart from unusable files.
@@ -88,16 +89,18 @@ fn check_writable(directory: &Path) -> io::Result<()> {
 }
 
 fn open_files(config: &Config, directory: &Path) -> Result<(), String> {
-    SettingsStore::open(directory).map_err(|error| error.to_string())?;
+    let keyring = &config.encryption.keys;
+    CheckedDirectory::open(directory, keyring).map_err(|error| error.to_string())?;
+    SettingsStore::open(directory, keyring).map_err(|error| error.to_string())?;
     if !config.cluster.is_enabled() {
-        let root = keys::root_secret(&config.cluster, directory);
+        let root = keys::root_secret(config, directory);
         return root.map(drop).map_err(|error| error.to_string());
     }
     let has_raft = RaftFile::exists_in(directory);
     let node = node_id::load_or_create(directory, has_raft || config.cluster.own().is_some());
     let node = node.map_err(|error| error.to_string())?;
     if has_raft {
-        RaftFile::open(directory, node.0).map_err(|error| error.to_string())?;
+        RaftFile::open(directory, node.0, keyring).map_err(|error| error.to_string())?;
     }
     Ok(())
 }

@@ -48,7 +48,7 @@ pub(crate) fn start_and_serve(
         admin_state: Arc::clone(&admin_state),
         settings_lost,
         local_token: local_token.as_ref().map(|it| it.token.clone()),
-        root: keys::root_secret(&config.cluster, path).map_err(StartError::unavailable)?,
+        root: keys::root_secret(&config, path).map_err(StartError::unavailable)?,
     };
     let mut plan = CorePlan::new(&config, runtime.host.transport, &ports, persisted);
     set_cluster_id(&plan, &config, path, store.cluster());
@@ -56,6 +56,7 @@ pub(crate) fn start_and_serve(
     let (bolt, nacos, addresses) = (ports.bolt[0], ports.nacos(), listening_addresses(&ports));
     let join = |listeners| prepare_cluster(&config, directory.path(), &mut plan, listeners, bolt);
     let mut cluster = ports.links.map(join).transpose()?;
+    cluster.iter().for_each(|cluster| cluster.restore_link_policy(&admin_state));
     let raft = start_raft(cluster.as_mut())?;
     plan.history = history::start(&config, &plan)?;
     let started = start_cores(&plan, assignments, ports.clients, meshes, &mut signals)?;

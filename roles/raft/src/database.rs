@@ -3,6 +3,10 @@
 //!
 //! redb syncs every change, survives any crash and detects damage itself. Every call blocks.
 
+mod conversion;
+mod scratch;
+mod secret_table;
+
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
@@ -11,15 +15,31 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use redb::{Builder, Database, ReadableDatabase, TableDefinition, WriteTransaction};
+use redb::{Builder, Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use rollcall_io::encryption::{Cipher, KeyHeader, KeyUse, Keyring, WrongKey};
 use rollcall_io::file::check_regular_file;
 use rollcall_meta_core::FileFormat;
 use serde::de::DeserializeOwned;
 
+pub(crate) use conversion::{CheckedFile, TableWalk, remove_unfinished};
+pub(crate) use secret_table::SecretTable;
+
 /// The table for the file's metadata and other single values.
 pub(crate) const METADATA: TableDefinition<&str, &[u8]> = TableDefinition::new("about");
+/// The same table, for [`STATE_KEY`].
+pub(crate) const SECRET_METADATA: SecretTable<&str> = SecretTable(METADATA);
+/// The key of the saved settings, which are the only secret in that table.
+pub(crate) const STATE_KEY: &str = "state";
 /// The key of the format version.
 pub(crate) const FORMAT_KEY: &str = "format";
+/// The format version of every encrypted file, so that earlier releases refuse it.
+const ENCRYPTED_FORMAT: u32 = 7;
+/// In an encrypted file, the key of the version that it would have in plain text.
+const CONTENT_FORMAT_KEY: &str = "content_format";
+/// In an encrypted file, the key of its [`KeyHeader`].
+const ENCRYPTION_KEY: &str = "encryption";
+/// The page cache for a file that is being created or converted.
+const CREATION_CACHE_BYTES: usize = 16 << 20;
 /// How long a start waits for the file lock. The kernel releases a killed process's locks one by
 /// one.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -49,12 +69,15 @@ pub(crate) struct DatabaseSpec {
     pub(crate) cache_bytes: usize,
     /// Text for operators: what the file holds, and what to do if it is damaged.
     pub(crate) remedy: &'static str,
+    /// Visits every table other than [`METADATA`].
+    pub(crate) tables: fn(&mut TableWalk<'_>) -> Result<(), redb::Error>,
 }
 
 /// An open database file.
 pub(crate) struct OpenedDatabase {
     pub(crate) path: PathBuf,
     pub(crate) database: Database,
+    pub(crate) cipher: Cipher,
     /// The file was just created.
     pub(crate) is_new: bool,
     /// The file's format version.
@@ -67,6 +90,14 @@ pub enum OpenError {
     /// A file system error, or another process holds the file.
     #[error("{0}: {1}; make sure that this user can read and write the file")]
     File(PathBuf, redb::Error),
+    #[error(
+        "{0} {1}; set [encryption] key_file to that key, or previous_key_file to change it. The file was not changed"
+    )]
+    Key(PathBuf, WrongKey),
+    #[error(
+        "{0}: cannot change its encryption: {1}; the file is unchanged, and the disk needs room for a copy of it"
+    )]
+    Conversion(PathBuf, redb::Error),
     /// The file is foreign, incomplete or corrupted.
     #[error("{path}: damaged: {what}; {remedy}")]
     Damaged {
@@ -97,6 +128,7 @@ impl DatabaseSpec {
     pub(crate) fn open(
         &self,
         directory: &Path,
+        keys: &Keyring,
         prepare: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
     ) -> Result<OpenedDatabase, OpenError> {
         let path = directory.join(self.file);
@@ -104,12 +136,28 @@ impl DatabaseSpec {
         check_regular_file(&path).map_err(|error| unusable(error.into()))?;
         let is_new = !path.exists();
         if is_new {
-            self.create(&path, prepare).map_err(unusable)?;
+            let header = keys.current.as_ref().map(|key| key.new_header());
+            let initialize = |it: &Database| self.initialize(it, header, prepare);
+            create_atomically(&path, initialize).map_err(unusable)?;
         }
         let database = retry_while_locked(|| self.reopen(&path))
             .map_err(|error| self.classify_error(&path, error))?;
         let format = self.format_of(&path, &database)?;
-        Ok(OpenedDatabase { path, database, is_new, format })
+        let cipher = self.cipher_of(&path, &database, keys)?;
+        Ok(OpenedDatabase { path, database, cipher, is_new, format })
+    }
+
+    /// The cipher for the records of an open file.
+    pub(crate) fn cipher_of(
+        &self,
+        path: &Path,
+        database: &Database,
+        keys: &Keyring,
+    ) -> Result<Cipher, OpenError> {
+        let header = read_header(database).map_err(|error| self.classify_error(path, error))?;
+        let key = header.map(|it| keys.of_file(&it, KeyUse::DataDirectory)).transpose();
+        let key = key.map_err(|wrong| OpenError::Key(path.to_owned(), wrong))?;
+        Ok(key.as_ref().map(Cipher::new).unwrap_or_default())
     }
 
     /// The version number of a format in this file.
@@ -153,53 +201,57 @@ impl DatabaseSpec {
         }
     }
 
-    /// Creates the file under a temporary name first. An incomplete file then never has the final
-    /// name, and an empty file is damage.
-    fn create(
-        &self,
-        path: &Path,
-        prepare: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
-    ) -> Result<(), redb::Error> {
-        let next = path.with_extension("next");
-        if next.exists() {
-            fs::remove_file(&next)?;
-        }
-        let mut options = OpenOptions::new();
-        options.write(true).create_new(true);
-        options.mode(0o600).open(&next)?;
-        let database = Database::create(&next)?;
-        self.initialize(&database, prepare)?;
-        drop(database);
-        fs::rename(&next, path)?;
-        let directory = path.parent().unwrap_or(Path::new("."));
-        Ok(File::open(directory)?.sync_all()?)
-    }
-
     fn initialize(
         &self,
         database: &Database,
+        header: Option<KeyHeader>,
         prepare: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
     ) -> Result<(), redb::Error> {
         let write = begin_write(database)?;
-        set_format(&write, self.format)?;
+        write_header(&write, header, self.format)?;
         prepare(&write)?;
         Ok(write.commit()?)
     }
 
     fn format_of(&self, path: &Path, database: &Database) -> Result<u32, OpenError> {
-        let format = read_metadata(database, FORMAT_KEY)
-            .map_err(|error| self.classify_error(path, error))?;
-        let format = format.and_then(|bytes| bytes.try_into().ok());
-        match format.map(u32::from_le_bytes) {
+        let read = |key| {
+            let bytes = read_metadata(database, key).map_err(|it| self.classify_error(path, it))?;
+            Ok(bytes.and_then(|bytes| bytes.try_into().ok()).map(u32::from_le_bytes))
+        };
+        let format = match read(FORMAT_KEY)? {
+            Some(ENCRYPTED_FORMAT) => read(CONTENT_FORMAT_KEY)?,
+            format => format,
+        };
+        match format {
             Some(format) if (self.oldest_format..=self.extended_format).contains(&format) => {
                 Ok(format)
             }
             Some(found) => {
-                Err(OpenError::Format { path: path.to_owned(), found, known: self.extended_format })
+                Err(OpenError::Format { path: path.to_owned(), found, known: ENCRYPTED_FORMAT })
             }
             None => Err(self.damaged(path, "the format number is missing")),
         }
     }
+}
+
+/// Creates or replaces a file under a temporary name first. An incomplete file then never has the
+/// final name, and an empty file is damage.
+fn create_atomically(
+    path: &Path,
+    fill: impl FnOnce(&Database) -> Result<(), redb::Error>,
+) -> Result<(), redb::Error> {
+    let next = path.with_extension("next");
+    remove_unfinished(path)?;
+    let mut options = OpenOptions::new();
+    options.write(true).create_new(true);
+    options.mode(0o600).open(&next)?;
+    let filled = Builder::new().set_cache_size(CREATION_CACHE_BYTES).create(&next);
+    // After a failure, the copy would keep a disk full.
+    let filled = filled.map_err(Into::into).and_then(|database| fill(&database));
+    filled.inspect_err(|_| drop(remove_unfinished(path)))?;
+    fs::rename(&next, path)?;
+    let directory = path.parent().unwrap_or(Path::new("."));
+    Ok(File::open(directory)?.sync_all()?)
 }
 
 /// Begins a write transaction with two-phase commit, which syncs the data before it marks the
@@ -222,10 +274,46 @@ pub(crate) fn probe_disk(path: &Path, bytes: usize) -> io::Result<()> {
     written
 }
 
-/// Records the file's format version.
+/// Records what a new file is: encrypted or not, and of which format version.
+fn write_header(
+    write: &WriteTransaction,
+    header: Option<KeyHeader>,
+    format: u32,
+) -> Result<(), redb::Error> {
+    if let Some(header) = header {
+        let mut metadata = write.open_table(METADATA)?;
+        metadata.insert(ENCRYPTION_KEY, header.to_string().as_bytes())?;
+        metadata.insert(FORMAT_KEY, &ENCRYPTED_FORMAT.to_le_bytes()[..])?;
+    }
+    set_format(write, format)
+}
+
+/// `None` if the file is not encrypted.
+fn read_header(database: &Database) -> Result<Option<KeyHeader>, redb::Error> {
+    let invalid = || redb::Error::Corrupted("the id of the file's key is invalid".to_owned());
+    let stored = read_metadata(database, ENCRYPTION_KEY)?;
+    stored.map(|it| KeyHeader::parse(&it).ok_or_else(invalid)).transpose()
+}
+
+fn format_key(write: &WriteTransaction) -> Result<&'static str, redb::Error> {
+    let is_encrypted = write.open_table(METADATA)?.get(ENCRYPTION_KEY)?.is_some();
+    Ok(if is_encrypted { CONTENT_FORMAT_KEY } else { FORMAT_KEY })
+}
+
+/// Records the format version of the file's content.
 pub(crate) fn set_format(write: &WriteTransaction, format: u32) -> Result<(), redb::Error> {
-    let mut metadata = write.open_table(METADATA)?;
-    metadata.insert(FORMAT_KEY, &format.to_le_bytes()[..])?;
+    let key = format_key(write)?;
+    write.open_table(METADATA)?.insert(key, &format.to_le_bytes()[..])?;
+    Ok(())
+}
+
+/// Like [`set_format`], unless the file has a higher version.
+pub(crate) fn raise_format(write: &WriteTransaction, format: u32) -> Result<(), redb::Error> {
+    let key = format_key(write)?;
+    let stored = write.open_table(METADATA)?.get(key)?.and_then(|it| it.value().try_into().ok());
+    if stored.map(u32::from_le_bytes) < Some(format) {
+        set_format(write, format)?;
+    }
     Ok(())
 }
 

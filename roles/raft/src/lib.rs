@@ -6,5 +6,6 @@
 
 pub mod database;
 pub mod dialer;
+pub mod encryption;
 pub mod raft;
 pub mod store;

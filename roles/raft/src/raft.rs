@@ -40,6 +40,7 @@ mod voters;
 
 pub use executor::{RaftHandle, RaftOptions};
 pub use file::RaftFile;
+pub(crate) use file::SPEC;
 pub use generation::RecoveryPoint;
 pub use network::{InvalidRaftMessage, RaftPeers, Unreachable};
 pub use node::{RaftNode, RaftStartError};

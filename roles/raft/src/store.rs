@@ -10,14 +10,16 @@ mod history;
 
 use std::path::{Path, PathBuf};
 
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use redb::{Database, ReadableDatabase, ReadableTable, WriteTransaction};
+use rollcall_io::encryption::{Cipher, Keyring};
 use rollcall_meta_core::FileFormat;
 use rollcall_meta_core::cluster::ClusterId;
-use rollcall_meta_core::config_store::{ConfigStore, ConfigVersion, EntryLayout};
+use rollcall_meta_core::cluster_settings::purges::Purges;
+use rollcall_meta_core::config_store::{ConfigStore, ConfigVersion, EntryLayout, HistoryCursor};
 use rollcall_meta_core::{MetaCommand, MetaState, UnfilteredConfigs};
 
 use crate::database::{
-    DatabaseSpec, METADATA, OpenError, OpenedDatabase, begin_write, decode, encode, read_metadata,
+    DatabaseSpec, METADATA, OpenError, OpenedDatabase, SECRET_METADATA, STATE_KEY, SecretTable, begin_write, decode, encode, read_metadata,
     set_format,
 };
 use failure::WriteFailure;
@@ -27,7 +29,7 @@ pub use history::{HistoryReader, HistoryRetention, VersionBytes};
 pub use redb::Error as HistoryError;
 
 /// The name and format of the file.
-const SPEC: DatabaseSpec = DatabaseSpec {
+pub(crate) const SPEC: DatabaseSpec = DatabaseSpec {
     file: "operators.redb",
     // Increase this whenever `MetaCommand` or `MetaState` changes.
     format: 2,
@@ -45,15 +47,18 @@ const SPEC: DatabaseSpec = DatabaseSpec {
     cache_bytes: 4 << 20,
     remedy: "the file holds the operator settings (access keys, config entries, persistent data, switches, blacklist, disabled clients); \
              restore it from a backup, or on a node of a cluster move it away; otherwise start with an empty data directory and run `rollcall restore`",
+    tables: |walk| {
+        walk.secret(&COMMANDS)?;
+        walk.secret(&config_store::CONFIGS)?;
+        history::visit_tables(walk)
+    },
 };
 const FORMAT_1: u32 = 1;
-const COMMANDS: TableDefinition<u64, &[u8]> = TableDefinition::new("commands");
-/// The key of the state in the metadata table.
-const STATE_KEY: &str = "state";
+const COMMANDS: SecretTable<u64> = SecretTable::new("commands");
 /// The key of the id of the cluster that the state belongs to. A standalone node has none.
 const CLUSTER_KEY: &str = "cluster";
 /// The extension of the backup that is made before a cluster's state replaces any other state.
-const BACKUP_EXTENSION: &str = "alone.redb";
+pub(crate) const BACKUP_EXTENSION: &str = "alone.redb";
 /// A log below this size is not compacted, however small the state is.
 const LOG_BYTES_MIN: usize = 1 << 20;
 /// A log with more commands is compacted, so that it replays quickly. A state with more values allows a
@@ -66,6 +71,7 @@ pub struct SettingsStore {
     path: PathBuf,
     /// `None` after a failure, until the next use reopens the file.
     database: Option<Database>,
+    cipher: Cipher,
     /// Set from a failed write until the next one succeeds. The failed one may or may not be in the file.
     failure: Option<WriteFailure>,
     next: u64,
@@ -77,6 +83,10 @@ pub struct SettingsStore {
     configs: ConfigStore,
     /// The versions that the next write adds to the history.
     staged: Vec<ConfigVersion>,
+    /// The purges of the stored state.
+    purges: Purges,
+    /// The history may have versions that they cover.
+    is_purge_due: bool,
     /// `None` until versions are staged.
     retention: Option<HistoryRetention>,
     /// The file was just created.
@@ -94,15 +104,16 @@ pub struct SettingsWriteError(String);
 
 impl SettingsStore {
     /// Opens or creates the file in `directory` and returns its state.
-    pub fn open(directory: &Path) -> Result<(Self, MetaState), OpenError> {
-        let opened = SPEC.open(directory, |write| {
-            write.open_table(COMMANDS)?;
+    pub fn open(directory: &Path, keys: &Keyring) -> Result<(Self, MetaState), OpenError> {
+        let opened = SPEC.open(directory, keys, |write| {
+            write.open_table(COMMANDS.0)?;
             Ok(())
         })?;
-        let OpenedDatabase { path, database, is_new, format } = opened;
+        let OpenedDatabase { path, database, cipher, is_new, format } = opened;
         let mut store = Self {
             path,
             database: None,
+            cipher,
             failure: None,
             next: 0,
             log_bytes: 0,
@@ -110,12 +121,15 @@ impl SettingsStore {
             is_log_upgraded: format >= SPEC.upgraded_format,
             configs: ConfigStore::default(),
             staged: Vec::new(),
+            purges: Purges::default(),
+            is_purge_due: false,
             retention: None,
             is_new,
             cluster: None,
             had_settings: false,
         };
         let state = store.load(&database, format)?;
+        store.follow_purges(&state);
         store.had_settings = state != MetaState::default();
         store.database = Some(database);
         if format < SPEC.format {
@@ -149,7 +163,7 @@ impl SettingsStore {
     /// A view of the history, or `None` before it begins. It must not be held across a write.
     pub fn history(&mut self) -> Result<Option<HistoryReader>, redb::Error> {
         let database = self.take_database()?;
-        HistoryReader::open(self.database.insert(database), self.configs.cursor())
+        HistoryReader::open(self.database.insert(database), &self.cipher, self.configs.cursor())
     }
 
     /// Adds the versions that a peer has sent of this history, and deletes those beyond `retention`.
@@ -162,16 +176,33 @@ impl SettingsStore {
         let Some(cursor) = self.configs.cursor().filter(|it| it.history == history) else {
             return Ok(());
         };
-        self.attempt(0, |_, database| {
+        self.attempt(0, |store, database| {
             let write = begin_write(database)?;
-            let update = HistoryUpdate { cursor: Some(cursor), shared: &|_| 0, retention };
+            let update = store.history_update(Some(cursor), &|_| 0, retention);
             if history::write(&write, update, versions)? {
                 write.commit()?;
             } else {
                 write.abort()?;
             }
+            store.is_purge_due = false;
             Ok(())
         })
+    }
+
+    fn history_update<'a>(
+        &'a self,
+        cursor: Option<HistoryCursor>,
+        shared: &'a dyn Fn(u64) -> u64,
+        retention: HistoryRetention,
+    ) -> HistoryUpdate<'a> {
+        let Self { cipher, purges, is_purge_due, .. } = self;
+        HistoryUpdate { cipher, cursor, shared, retention, purges, is_purge_due: *is_purge_due }
+    }
+
+    fn follow_purges(&mut self, state: &MetaState) {
+        if let Some(purges) = self.purges.if_changed(state) {
+            (self.purges, self.is_purge_due) = (purges, true);
+        }
     }
 
     fn take_database(&mut self) -> Result<Database, redb::Error> {
@@ -244,7 +275,7 @@ impl SettingsStore {
     }
 
     fn load(&mut self, database: &Database, format: u32) -> Result<MetaState, OpenError> {
-        let stored = read(database).map_err(|error| SPEC.classify_error(&self.path, error))?;
+        let stored = read(database, &self.cipher).map_err(|error| SPEC.classify_error(&self.path, error))?;
         let damaged = |what: &str| SPEC.damaged(&self.path, what);
         let mut state = match &stored.state {
             Some(bytes) => decode_state(format, bytes)
@@ -282,13 +313,14 @@ impl SettingsStore {
     ) -> Result<(), redb::Error> {
         let versions = std::mem::take(&mut self.staged);
         set_format(write, SPEC.format_for(state.file_format()))?;
+        self.follow_purges(state);
         if let Some(retention) = self.retention
-            && (!versions.is_empty() || stored.cursor() != state.configs().cursor())
+            && (self.is_purge_due || !versions.is_empty() || stored.cursor() != state.configs().cursor())
         {
             let (cursor, shared) = (state.configs().cursor(), &|it| state.shared_history(it));
-            history::write(write, HistoryUpdate { cursor, shared, retention }, versions)?;
+            history::write(write, self.history_update(cursor, shared, retention), versions)?;
         }
-        config_store::write(write, stored, state.configs())
+        config_store::write(write, &self.cipher, stored, state.configs())
     }
 
     /// Durably writes a command. `after` is the state that results from it.
@@ -320,6 +352,7 @@ impl SettingsStore {
             ))
         })?;
         self.failure = None;
+        self.is_purge_due &= self.retention.is_none();
         Ok(())
     }
 
@@ -345,9 +378,9 @@ impl SettingsStore {
             return self.write_state(database, after);
         }
         let write = begin_write(database)?;
-        let mut log = write.open_table(COMMANDS)?;
-        for (index, bytes) in (self.next..).zip(&encoded) {
-            log.insert(index, bytes.as_slice())?;
+        let mut log = write.open_table(COMMANDS.0)?;
+        for (index, bytes) in (self.next..).zip(encoded) {
+            log.insert(index, &*COMMANDS.seal(&self.cipher, &index, bytes))?;
         }
         drop(log);
         self.write_configs(&write, &self.configs.clone(), after)?;
@@ -359,10 +392,10 @@ impl SettingsStore {
 
     fn write_state(&mut self, database: &Database, state: &MetaState) -> Result<(), redb::Error> {
         let stored = match self.failure {
-            Some(_) => config_store::read(database)?,
+            Some(_) => config_store::read(database, &self.cipher)?,
             None => self.configs.clone(),
         };
-        let bytes = encode(state);
+        let bytes = SECRET_METADATA.seal(&self.cipher, &STATE_KEY, encode(state));
         let write = begin_write(database)?;
         self.write_configs(&write, &stored, state)?;
         let mut metadata = write.open_table(METADATA)?;
@@ -372,8 +405,8 @@ impl SettingsStore {
             None => metadata.remove(CLUSTER_KEY)?,
         };
         drop(metadata);
-        write.delete_table(COMMANDS)?;
-        write.open_table(COMMANDS)?;
+        write.delete_table(COMMANDS.0)?;
+        write.open_table(COMMANDS.0)?;
         write.commit()?;
         self.configs = state.configs().clone();
         (self.next, self.log_bytes, self.state_bytes) = (0, 0, bytes.len());
@@ -390,17 +423,19 @@ struct StoredSettings {
     configs: ConfigStore,
 }
 
-fn read(database: &Database) -> Result<StoredSettings, redb::Error> {
+fn read(database: &Database, cipher: &Cipher) -> Result<StoredSettings, redb::Error> {
     let mut commands = Vec::new();
-    for command in database.begin_read()?.open_table(COMMANDS)?.iter()? {
+    for command in database.begin_read()?.open_table(COMMANDS.0)?.iter()? {
         let (index, bytes) = command?;
-        commands.push((index.value(), bytes.value().to_vec()));
+        let index = index.value();
+        commands.push((index, COMMANDS.open(cipher, &index, bytes.value())?.into_owned()));
     }
+    let open = |it: Vec<u8>| SECRET_METADATA.open(cipher, &STATE_KEY, &it).map(Vec::from);
     Ok(StoredSettings {
-        state: read_metadata(database, STATE_KEY)?,
+        state: read_metadata(database, STATE_KEY)?.map(open).transpose()?,
         cluster: read_metadata(database, CLUSTER_KEY)?,
         commands,
-        configs: config_store::read(database)?,
+        configs: config_store::read(database, cipher)?,
     })
 }
 

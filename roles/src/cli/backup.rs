@@ -1,5 +1,6 @@
 //! `rollcall backup` and `rollcall restore`.
 
+mod decryption;
 mod entries;
 mod file;
 mod preview;
@@ -9,8 +10,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use rollcall_admin::api::backup::hides_hash;
-use rollcall_base::admin_api::backup::SkippedCredential;
+use rollcall_base::admin_api::backup::{BackupSummary, SkippedCredential};
 use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::encrypted_file::EncryptedFile;
 use rollcall_base::output::{Output, warn};
 use rollcall_core::limits;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AccessRole};
@@ -70,25 +72,21 @@ fn fetch(
     args: &BackupArgs,
     file: Option<&Path>,
 ) -> Result<Output, StatusError> {
-    let query = match (args.allow_stale, args.without_configs) {
-        (false, false) => "",
-        (false, true) => "?configs=false",
-        (true, false) => "?stale=true",
-        (true, true) => "?stale=true&configs=false",
-    };
-    let json = client.request("GET", &format!("{BACKUP}{query}"), "")?;
-    let sections: SectionNames = client.parse(&json)?;
-    if !sections.contains_key(VALUES) {
-        return Err(client.unexpected("not a backup"));
-    }
-    let is_empty = !args.without_configs && !sections.contains_key(CONFIGS);
+    let flags = [
+        ("stale=true", args.allow_stale),
+        ("configs=false", args.without_configs),
+        ("plain=true", args.plain),
+    ];
+    let json = client.request("GET", &with_flags(BACKUP, &flags), "")?;
+    let summary = summary(&json).ok_or_else(|| client.unexpected("not a backup"))?;
+    let is_empty = !args.without_configs && !summary.has_configs;
     let mut gaps = Vec::new();
-    if sections.contains_key(OMITTED) {
+    if summary.lacks_configs {
         gaps.push("this backup lacks the config entries; they need the admin token, the role administer, or a key with --read-config '*'; to omit them, use --without-configs");
     } else if is_empty && file.is_some_and(has_configs) {
         gaps.push("the node has no config entries, but the file has some; if the node has lost its data, restore the file");
     }
-    if json.contains(HIDDEN_HASH) {
+    if summary.lacks_passwords {
         gaps.push("this backup lacks the passwords of access keys; they need the admin token or the role administer");
     }
     if gaps.is_empty() || args.allow_partial {
@@ -99,16 +97,35 @@ fn fetch(
     Err(StatusError::Explained(gaps.into_iter().map(str::to_owned).collect()))
 }
 
+/// What a backup holds. `None` for any other text.
+fn summary(json: &str) -> Option<BackupSummary> {
+    if let Some(encrypted) = EncryptedFile::parse(json.as_bytes()) {
+        return Some(encrypted.summary);
+    }
+    let sections: SectionNames = serde_json::from_str(json).ok()?;
+    sections.contains_key(VALUES).then(|| BackupSummary {
+        has_configs: sections.contains_key(CONFIGS),
+        lacks_configs: sections.contains_key(OMITTED),
+        lacks_passwords: json.contains(HIDDEN_HASH),
+    })
+}
+
 /// Whether a file is a backup with config entries.
 fn has_configs(file: &Path) -> bool {
-    let bytes = if file.is_file() { std::fs::read(file).unwrap_or_default() } else { Vec::new() };
-    serde_json::from_slice::<SectionNames>(&bytes).is_ok_and(|it| it.contains_key(CONFIGS))
+    let text = file.is_file().then(|| std::fs::read_to_string(file).ok()).flatten();
+    text.and_then(|it| summary(&it)).is_some_and(|it| it.has_configs)
+}
+
+/// Appends the parameters that are set.
+fn with_flags(path: &str, flags: &[(&str, bool)]) -> String {
+    let set = Vec::from_iter(flags.iter().filter(|(_, is_set)| *is_set).map(|(it, _)| *it));
+    if set.is_empty() { path.to_owned() } else { format!("{path}?{}", set.join("&")) }
 }
 
 /// `rollcall restore`: restores or previews a file, or the entries that `args` select from it.
 pub fn run_restore(client: &CommandClient, args: &RestoreArgs) -> Result<Output, Error> {
     let selected = selection::keys(args).map_err(Error::input)?;
-    let file = read(&args.file, !args.without_configs)?;
+    let file = read(client, args)?;
     if selected.is_empty() && !args.dry_run {
         return Ok(restore_file(client, file, args)?);
     } else if selected.is_empty() {
@@ -150,22 +167,27 @@ fn restore_file(
 }
 
 /// Reads a file and prints its warnings.
-fn read(path: &Path, with_configs: bool) -> Result<BackupFile, StatusError> {
-    let mut file = parse(path).map_err(StatusError::Refused)?;
+fn read(client: &CommandClient, args: &RestoreArgs) -> Result<BackupFile, StatusError> {
+    let not_a_backup = |why: String| {
+        let advice = "use a file written by `rollcall backup`";
+        StatusError::Refused(format!("the file is not a backup ({why}); {advice}"))
+    };
+    let mut text = saved_text::decode(read_bytes(&args.file)?);
+    if let Some(encrypted) = text.as_ref().ok().and_then(|it| EncryptedFile::parse(it.as_bytes())) {
+        text = saved_text::decode(decryption::open(client, encrypted, args.key_file.as_deref())?);
+    }
+    let text = text.map_err(|why| not_a_backup(format!("it {why}")))?;
+    let mut file = BackupFile::parse(&text).map_err(not_a_backup)?;
     file.warnings.iter().for_each(|warning| warn(warning));
-    if !with_configs {
+    if args.without_configs {
         file.configs.clear();
     }
     Ok(file)
 }
 
-fn parse(path: &Path) -> Result<BackupFile, String> {
-    let bytes =
-        std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    let text = saved_text::decode(bytes).map_err(|why| format!("it {why}"));
-    text.and_then(|text| BackupFile::parse(&text)).map_err(|why| {
-        format!("the file is not a backup ({why}); use a file written by `rollcall backup`")
-    })
+fn read_bytes(path: &Path) -> Result<Vec<u8>, StatusError> {
+    let unreadable = |error| StatusError::Refused(format!("cannot read {}: {error}", path.display()));
+    std::fs::read(path).map_err(unreadable)
 }
 
 /// Returns the number of settings that were restored. They may be too large for one request, so they are sent in batches.
@@ -233,8 +255,7 @@ impl RestoreQuery {
             ("revive=true", self.revive),
             ("anyway=true", self.anyway),
         ];
-        let set = Vec::from_iter(flags.iter().filter(|(_, is_set)| *is_set).map(|(it, _)| *it));
-        if set.is_empty() { path.to_owned() } else { format!("{path}?{}", set.join("&")) }
+        with_flags(path, &flags)
     }
 }
 

@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::Path;
 
-use rollcall_base::config::environment_variable;
+use rollcall_base::config::{CREDENTIALS_VARIABLE, KEY_CREDENTIALS, environment_variable};
 
 use crate::cli::args::CommandLine;
 use unit_file::UnitFile;
@@ -63,7 +63,7 @@ impl ServiceUnit {
 
     fn read(file: &UnitFile) -> Self {
         let mut unit = Self { name: file.name.clone(), ..Self::default() };
-        unit.set("CREDENTIALS_DIRECTORY", &file.credentials_directory());
+        unit.set(CREDENTIALS_VARIABLE, &file.credentials_directory());
         for word in file.values("Environment").flat_map(unit_file::words) {
             if let Some((name, value)) = word.split_once('=') {
                 unit.set(name, value);
@@ -115,6 +115,13 @@ impl ServiceUnit {
         let sources: BTreeMap<_, _> =
             file.values("LoadCredential").filter_map(|it| it.split_once(':')).collect();
         let prefix = file.credentials_directory() + "/";
+        // The node finds these by their names, and does without those that have no file.
+        for (key, id) in KEY_CREDENTIALS {
+            if sources.get(id).is_some_and(|it| File::open(it).is_ok()) {
+                let variable = self.variables.entry(environment_variable("encryption", key));
+                variable.or_insert_with(|| format!("{prefix}{id}"));
+            }
+        }
         for value in self.variables.values_mut() {
             let Some(id) = value.strip_prefix(&prefix) else {
                 continue;

@@ -145,6 +145,7 @@ impl ClusterStatus {
             "CLIENTS",
             "PUBLISHERS",
             "SUBSCRIBERS",
+            "DISK KEY",
             "VERSION",
         ];
         let nodes = self.nodes.iter().chain(&self.absent);
@@ -194,7 +195,7 @@ impl ClusterStatus {
         }
     }
 
-    fn row(&self, node: &NodeStatus) -> [String; 13] {
+    fn row(&self, node: &NodeStatus) -> [String; 14] {
         let count = |of: fn(&NodeCounts) -> u64| {
             let counts = node.counts.as_ref();
             counts.map_or("-".to_owned(), |counts| of(counts).to_string())
@@ -220,6 +221,7 @@ impl ClusterStatus {
             count(|counts| counts.clients),
             count(|counts| counts.publishers),
             count(|counts| counts.subscribers),
+            node.encryption_key.clone().unwrap_or_default(),
             Release { version: &node.version, commit: node.commit.as_deref() }.to_string(),
         ];
         cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell })

@@ -25,8 +25,9 @@ admissionPolicy:
 # If it is not set, a new installation requires logins and creates the user `nacos`, and an upgrade keeps what is installed.
 open: null
 
-# A Secret of yours with the keys `cluster-secret`, `admin-token` and, unless `open` is set, `first-password`. If it is empty,
-# the chart generates one at the installation. Set it if your tool only renders the chart, as Argo CD does: each rendering
+# A Secret of yours with the keys `cluster-secret`, `admin-token` and, unless `open` is set, `first-password`. With `encryption.key`,
+# the nodes encrypt their volumes. If it is empty, the chart generates one with all four at the installation.
+# Set it if your tool only renders the chart, as Argo CD does: each rendering
 # would generate other secrets.
 existingSecret: ""
 

@@ -63,6 +63,8 @@ impl ProtocolRange {
     /// The versions that this build supports: that of the previous release, and its own.
     pub const SUPPORTED: Self = Self { lowest: 16, highest: 17 };
 
+    /// The first version whose nodes derive TLS from the cluster secret.
+    pub const SECRET_TLS: u8 = 17;
     /// The release whose highest version is the lowest supported one. A rolling upgrade of an older
     /// cluster passes through it.
     pub const OLDEST_RELEASE: &str = "0.13.0";

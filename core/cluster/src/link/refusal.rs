@@ -118,16 +118,31 @@ pub enum SecretMismatch {
 /// Why two nodes could not establish TLS.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TlsMismatch {
-    /// The peer uses plaintext, but this node requires TLS.
+    /// The peer has no certificate, but this node requires one.
     #[error(
-        "the peer does not use TLS, but this node has [tls] links = \"require\": set [tls] certificate, key and authority on the peer"
+        "the peer has no certificate, but this node has [tls] links = \"require\": set [tls] certificate, key and authority on the peer"
     )]
     PeerHasNone,
-    /// The peer uses TLS, but this node has no certificate or authority.
+    /// The peer uses a certificate, but this node has none.
     #[error(
-        "the peer uses TLS, but this node has no certificate: set [tls] certificate, key and authority on this node"
+        "the peer uses TLS certificates, but this node has no certificate: set [tls] certificate, key and authority on this node"
     )]
     LocalHasNone,
+    /// The peer has closed a connection that asked for TLS with the cluster secret.
+    #[error(
+        "the peer closed the connection during the TLS handshake: it may be stopping, run release 0.13.0, require certificates, or have no cluster secret; see its log"
+    )]
+    SecretDeclined,
+    /// Both nodes support TLS with the cluster secret, but the connection has none.
+    #[error(
+        "the link would not be encrypted, although both nodes support that: check that no proxy or firewall blocks TLS between them"
+    )]
+    Downgrade,
+    /// The peer runs the previous release, after all members have run this one.
+    #[error(
+        "the peer runs release 0.13.0, which does not encrypt its links: upgrade it, or for a rollback set [cluster] allow_plaintext = true"
+    )]
+    UpgradeEnded,
     /// One side did not trust the other, or disconnected. Holds the underlying error message.
     #[error("TLS handshake failed: {0}")]
     Handshake(Box<str>),

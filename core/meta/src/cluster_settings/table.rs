@@ -48,6 +48,13 @@ impl<R: Serialize + DeserializeOwned> Table<R> {
         own.flat_map(|(_, value)| parse(value)).collect()
     }
 
+    /// A number that grows with each change of the table.
+    pub(super) fn version(&self, settings: &MetaState) -> i64 {
+        let own = settings.values_in(STORE_GROUP).filter(|(id, _)| self.has_id(id));
+        let versions = own.filter_map(|(id, _)| Some(settings.provided(id)?.version));
+        versions.fold(0, i64::wrapping_add)
+    }
+
     /// The command that changes the rows of the value that holds `name`. It is refused if another
     /// command changes that value first.
     pub(super) fn change(
@@ -60,7 +67,7 @@ impl<R: Serialize + DeserializeOwned> Table<R> {
         let version = settings.provided(&data_info_id).map_or(1, |it| it.version.saturating_add(1));
         let mut rows = settings.value(&data_info_id).map(parse).unwrap_or_default();
         edit(&mut rows);
-        let value = serde_json::to_string(&rows).expect("numbers always serialize to JSON");
+        let value = serde_json::to_string(&rows).expect("numbers and texts always serialize to JSON");
         MetaCommand::Put { data_info_id, version, value: value.into() }
     }
 

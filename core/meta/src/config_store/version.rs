@@ -101,6 +101,22 @@ pub struct VersionPage {
     pub may_lack_later: bool,
 }
 
+impl VersionSummary {
+    /// Leaves out what could give a content away: its MD5, its size, and the comment of an approval.
+    pub fn purged(self) -> Self {
+        let blank = |it: EntrySummary| EntrySummary { md5: Name::default(), bytes: 0, ..it };
+        let (before, after) = (self.before.map(blank), self.after.map(blank));
+        let mut approval = self.approval;
+        approval.iter_mut().for_each(|it| it.review.comment = Name::default());
+        Self { before, after, approval, ..self }
+    }
+
+    /// Whether an administrator has deleted the contents.
+    pub fn is_purged(&self) -> bool {
+        self.before.iter().chain(&self.after).any(|it| it.md5.is_empty())
+    }
+}
+
 impl ConfigVersion {
     /// The name of the gray version that it changed, or an empty text.
     pub fn gray_name(&self) -> &str {

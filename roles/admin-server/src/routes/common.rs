@@ -145,6 +145,7 @@ pub(super) fn settings() -> Vec<Route> {
             .configs(Restore)
             .with_large_body()
             .removes(Operator),
+        post_query("/api/operators/key", backup::encryption::show_key).requires(Administer),
         post_query("/api/operators/preview", backup::preview::show)
             .requires(Administer)
             .with_large_body(),

@@ -1,6 +1,7 @@
 //! Backup and restore of the operator settings and the config entries as one JSON document.
 
 mod bindings;
+pub mod encryption;
 mod ended;
 mod logins;
 pub mod preview;
@@ -10,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rollcall_base::admin_api::backup::{
-    RetainedCredential, SkippedCredential, StoredValue, StoredValueList,
+    BackupSummary, RetainedCredential, SkippedCredential, StoredValue, StoredValueList,
 };
 use rollcall_base::admin_api::envelope::Envelope;
 use rollcall_base::admin_api::import_report::ImportAction;
@@ -111,7 +112,7 @@ struct DisabledClient {
     app: Option<String>,
 }
 
-/// `GET /api/operators?configs=&stale=`: the settings as they are now, encoded while they are sent.
+/// `GET /api/operators?configs=&stale=&plain=`: the settings as they are now, encoded while they are sent.
 pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     if call.params.boolean("stale")? != Some(true) {
         check_current(node).await.map_err(|why| ApiError::Unavailable {
@@ -124,6 +125,14 @@ pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, 
         (stored_values(&meta), disabled_clients(&meta), Arc::clone(meta.roles()))
     };
     let sees_hashes = call.admin_role == AdminRole::Administer;
+    let hides = |(id, data): &(DataInfoId, Arc<str>)| {
+        public_value(id, data).is_some_and(|it| hides_hash(id.group(), &it))
+    };
+    let summary = BackupSummary {
+        has_configs: configs.as_ref().is_some_and(|it| !it.is_empty()),
+        lacks_configs: configs.is_none(),
+        lacks_passwords: !sees_hashes && values.iter().any(hides),
+    };
     let values = values.into_iter().filter_map(move |(id, data)| {
         let data = if sees_hashes { data } else { public_value(&id, &data)? };
         Some((id, data))
@@ -141,7 +150,7 @@ pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, 
     let clients = clients
         .into_iter()
         .map(|off| DisabledClient { client: off.client, app: off.app.map(|app| app.to_string()) });
-    chunked::respond(async move |out| {
+    let response = chunked::respond(async move |out| {
         out.values(&Envelope::of(&StoredValueList { values: Vec::new() }).head, values).await;
         out.values("],\"clientsOff\":[", clients).await;
         match &configs {
@@ -155,8 +164,11 @@ pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, 
             None => out.values("],\"omitted\":[", ["configs"].iter()).await,
         }
         out.raw("]}").await;
-    })
-    .await
+    });
+    match call.params.boolean("plain")? {
+        Some(true) => response.await,
+        _ => encryption::seal(node, response.await?, summary).await,
+    }
 }
 
 async fn check_current(node: &dyn AdminNode) -> Result<(), String> {
@@ -266,7 +278,8 @@ async fn try_restore(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespons
 /// The backup in the body of a request.
 fn parse(call: &ApiCall) -> Result<Backup, ApiError> {
     reply::check_type(call.headers(), reply::JSON)?;
-    serde_json::from_slice(&call.request.body).map_err(|error| ApiError::Body {
+    let decrypted = encryption::open(call)?;
+    serde_json::from_slice(decrypted.as_deref().unwrap_or(&call.request.body)).map_err(|error| ApiError::Body {
         why: match error.is_data() {
             true => format!("is not a valid backup: {}", record::without_value(&error)),
             false => format!("is not JSON: {error}"),

@@ -48,7 +48,7 @@ fn link_status(link: &LinkInfo) -> LinkStatus {
         purpose: link.purpose.to_string(),
         address: link.address.to_string(),
         relay: link.relay.as_deref().map(str::to_owned),
-        tls: link.is_tls,
+        tls: link.security.is_tls(),
         age_ms: u64::try_from(link.age.as_millis()).unwrap_or(u64::MAX),
         queue_bytes: link.queue_bytes,
         queue_age_ms: u64::try_from(link.queue_age.as_millis()).unwrap_or(u64::MAX),

@@ -21,7 +21,7 @@ pub(super) fn write(text: &mut Exposition, register: &LinkTable) {
     let relayed = links.iter().filter(|link| link.relay.is_some());
     text.sample("links_relayed", "", relayed.count());
     text.family("links_in_clear", "Peer links without TLS.", "gauge");
-    let in_clear = links.iter().filter(|link| !link.is_tls);
+    let in_clear = links.iter().filter(|link| !link.security.is_tls());
     text.sample("links_in_clear", "", in_clear.count());
     let queued: usize = links.iter().map(|link| link.queue_bytes).sum();
     text.family("link_queue_bytes", "Bytes queued for sending to peers.", "gauge");

@@ -29,6 +29,23 @@ impl StoredValue {
     }
 }
 
+/// What a backup holds. An encrypted one has this in plain text.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupSummary {
+    pub has_configs: bool,
+    /// Its author may not read all config entries.
+    pub lacks_configs: bool,
+    /// Its author may not read the password hashes.
+    pub lacks_passwords: bool,
+}
+
+/// `/api/operators/key`.
+#[derive(Serialize, Deserialize)]
+pub struct BackupKey {
+    pub key: String,
+}
+
 /// `/api/operators/preview`: what a restore would do to the settings. It holds no secret and no stored text.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct RestorePreview {

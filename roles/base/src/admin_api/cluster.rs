@@ -84,6 +84,8 @@ pub struct StandaloneNode {
     pub state: String,
     pub version: String,
     pub commit: Option<String>,
+    #[serde(rename = "encryptionKey")]
+    pub encryption_key: Option<String>,
     pub roles: String,
     pub counts: Option<NodeCounts>,
     pub pressure: NodePressure,
@@ -119,6 +121,8 @@ pub struct NodeStatus {
     pub failure_domain: String,
     pub version: String,
     pub commit: Option<String>,
+    /// The id of the key with which it encrypts its data directory.
+    pub encryption_key: Option<String>,
     pub slots: Option<NodeSlots>,
     /// `None` if the node does not respond.
     pub counts: Option<NodeCounts>,

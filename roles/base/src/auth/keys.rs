@@ -1,15 +1,17 @@
 //! The root secret from which the secrets of access keys are derived. Only the nodes of the cluster
 //! know it.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 use data_encoding::HEXLOWER;
 use rollcall_cluster::link::Secret;
-use rollcall_io::file::replace;
+use rollcall_io::encryption::{KeyId, KeyUse, Keyring};
+use rollcall_io::file::{read_if_exists, replace};
 use rollcall_io::host::random_bytes;
 
-use crate::config::{ClusterConfig, Config};
+use crate::config::Config;
+use crate::encrypted_file::{EncryptedFile, FileSealer};
 
 /// The file in which a standalone node keeps the root secret.
 const FILE: &str = "access.root";
@@ -38,29 +40,69 @@ pub fn keep_undecoded_secret(config: &mut Config, data: &Path, is_member: bool) 
 
 /// Derives the root secret from the cluster's shared secret; `None` if the cluster has none. A
 /// standalone node generates its own, and fsyncs it before use.
-pub fn root_secret(cluster: &ClusterConfig, data: &Path) -> io::Result<Option<Secret>> {
+pub fn root_secret(config: &Config, data: &Path) -> io::Result<Option<Secret>> {
+    let (cluster, keys, file) = (&config.cluster, &config.encryption.keys, data.join(FILE));
     if cluster.is_enabled() {
         let secret = cluster.secret.as_ref();
         return Ok(secret.map(|secret| secret.hardened(cluster.name())));
     }
-    load_or_create(&data.join(FILE)).map(Some)
-}
-
-fn load_or_create(file: &Path) -> io::Result<Secret> {
-    let text = match fs::read(file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let generated = HEXLOWER.encode(&random_bytes::<32>());
-            replace(file, generated.as_bytes()).map_err(io::Error::other)?;
-            generated.into_bytes()
+    let text = match load(&file, keys)? {
+        Some((text, _)) => text,
+        None => {
+            let generated = HEXLOWER.encode(&random_bytes::<32>()).into_bytes();
+            store(&file, keys, generated.clone()).map(|()| generated)?
         }
-        read => read?,
     };
-    Secret::new(&text).map_err(|error| {
+    Secret::new(&text).map(Some).map_err(|error| {
         io::Error::other(format!(
             "{} is damaged: {error}; restore the file, or remove it, which changes the secrets of all access keys",
             file.display()
         ))
     })
+}
+
+/// Checks that the file of the root secret opens with these keys, if it exists.
+pub fn check_root_file(data: &Path, keys: &Keyring) -> io::Result<()> {
+    load(&data.join(FILE), keys).map(drop)
+}
+
+/// Gives that file the current key, or none.
+pub fn convert_root_file(data: &Path, keys: &Keyring) -> io::Result<()> {
+    let file = data.join(FILE);
+    match load(&file, keys)? {
+        Some((text, key)) if key != keys.current_id() => store(&file, keys, text),
+        _ => Ok(()),
+    }
+}
+
+/// The text of the root secret, and the key that it is encrypted with.
+fn load(file: &Path, keys: &Keyring) -> io::Result<Option<(Vec<u8>, Option<KeyId>)>> {
+    let Some(stored) = read_if_exists(file)? else {
+        return Ok(None);
+    };
+    if !stored.starts_with(b"{") {
+        return Ok(Some((stored, None)));
+    }
+    let open = || {
+        let encrypted = EncryptedFile::<()>::parse(&stored).ok_or("is damaged")?;
+        let header = encrypted.header()?;
+        let key = keys.of_file(&header, KeyUse::DataDirectory).map_err(|wrong| {
+            format!("{wrong}; set [encryption] key_file to that key, or previous_key_file to change it")
+        })?;
+        Ok(Some((encrypted.open(&key)?, Some(header.key))))
+    };
+    open().map_err(|why: String| io::Error::other(format!("{} {why}", file.display())))
+}
+
+fn store(file: &Path, keys: &Keyring, text: Vec<u8>) -> io::Result<()> {
+    let stored = match keys.new_file(KeyUse::DataDirectory) {
+        Some((header, cipher)) => {
+            let (mut sealer, start) = FileSealer::start(header, cipher, ());
+            (start + &sealer.chunk(text) + &sealer.finish()).into_bytes()
+        }
+        None => text,
+    };
+    replace(file, &stored).map_err(io::Error::other)
 }
 
 #[cfg(test)]

@@ -46,6 +46,8 @@ pub struct ClusterConfig {
     /// The secret as earlier releases read it, if its file has a byte order mark.
     #[serde(skip)]
     pub undecoded_secret: Option<Secret>,
+    /// Whether nodes of the previous release may link in plaintext after an upgrade has ended.
+    pub allow_plaintext: bool,
     /// The nodes that run the meta role; empty for a standalone node.
     pub meta: Vec<MetaNode>,
     /// The address for connections from other nodes.
@@ -74,6 +76,7 @@ impl ClusterConfig {
             secret_value: secret.value,
             secret: secret.secret,
             undecoded_secret: secret.undecoded,
+            allow_plaintext: settings.parsed(section, "allow_plaintext", false, "must be true or false"),
             meta: settings.parsed(section, "meta", MetaNodes(Vec::new()), list).0,
             listen: settings.parsed(section, "listen", listen, ADDRESS),
             advertise: settings.parsed_if_set(section, "advertise", reachable),

@@ -34,6 +34,9 @@ pub(super) fn intended_credential(variable: &str, value: &str) -> Option<String>
     if is_service_link(&lower, value) {
         return None;
     }
+    if words.iter().any(|it| it.starts_with("encrypt")) && words.iter().any(|it| it.contains("key")) {
+        return Some(environment_variable("encryption", "key_file"));
+    }
     let resembles = |valid: &str, word: &str| distance(valid, word) <= usize::from(valid.len() > 3);
     let has_any =
         |valid: &[&str]| valid.iter().any(|it| words.iter().any(|word| resembles(it, word)));

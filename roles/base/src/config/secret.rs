@@ -124,7 +124,7 @@ pub(super) fn read_cluster_secret(settings: &mut RawSettings) -> ConfiguredSecre
             configured.value = Some(MaskedString::new(text));
         }
         Some(Source::File(origin, path)) => {
-            let read = read_secret_file(&path, settings).and_then(|bytes| {
+            let read = read_secret_file(&path, "[cluster] secret_file", settings).and_then(|bytes| {
                 // Random bytes may start like a byte order mark.
                 let text = saved_text::decode(bytes.clone()).ok();
                 let text = text.filter(|text| text.is_ascii() && text.as_bytes() != bytes);
@@ -159,7 +159,8 @@ fn secret(bytes: &[u8]) -> Result<Secret, String> {
         .map_err(|unfit| format!("has {} bytes: must have {low} to {high}", unfit.bytes))
 }
 
-fn read_secret_file(path: &Path, settings: &mut RawSettings) -> Result<Vec<u8>, String> {
+/// Reads the file that the setting `key` names, unless other users have access to it.
+pub(super) fn read_secret_file(path: &Path, key: &str, settings: &mut RawSettings) -> Result<Vec<u8>, String> {
     let unreadable = |error: std::io::Error| format!("cannot be read: {error}");
     let metadata = fs::metadata(path).map_err(unreadable)?;
     if !metadata.is_file() {
@@ -176,7 +177,7 @@ fn read_secret_file(path: &Path, settings: &mut RawSettings) -> Result<Vec<u8>, 
         }
         // A sandbox makes the host's own files read-only, but only for this process.
         if fs::metadata("/").is_ok_and(|root| root.dev() == metadata.dev()) {
-            settings.warn(format!("[cluster] secret_file = {} {problem}", path.display()));
+            settings.warn(format!("{key} = {} {problem}", path.display()));
         }
     }
     if metadata.len() > 2 * limits::LINK_SECRET_BYTES_MAX as u64 {

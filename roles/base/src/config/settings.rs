@@ -47,6 +47,8 @@ pub struct RawSettings {
     pub(super) nacos_image: NacosImageVariables,
     /// The value of [`data_dir::DEFAULT_VARIABLE`].
     pub(super) default_data_dir: Option<PathBuf>,
+    /// The directory of the credentials that systemd has passed.
+    pub(super) credentials: Option<PathBuf>,
     sections: BTreeMap<String, SettingOrigin>,
     keys: BTreeSet<(&'static str, &'static str)>,
     /// The keys that were read and had a value.
@@ -127,6 +129,10 @@ impl RawSettings {
         for (variable, value) in variables.clone() {
             if variable == data_dir::DEFAULT_VARIABLE {
                 self.default_data_dir = (!value.is_empty()).then(|| value.into());
+                continue;
+            }
+            if variable == super::CREDENTIALS_VARIABLE {
+                self.credentials = (!value.is_empty()).then(|| value.into());
                 continue;
             }
             let Some(name) = variable.strip_prefix(ENVIRONMENT_PREFIX) else {

@@ -291,6 +291,7 @@ pub(crate) fn initial_facts(
         refused_settings: 0,
         sofa_format: config.admin.sofaregistry_format,
         trust: config.tls.trust().map(Arc::new),
+        keys: Arc::new(config.encryption.keys.clone()),
         configs: admin::ConfigStoreFacts::default(),
         tls_expires_ms: None,
         history,

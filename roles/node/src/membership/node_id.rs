@@ -78,7 +78,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary folder");
         let load = || load_or_create(directory.path(), true).expect("a folder of ours");
         let id = load();
-        drop(RaftFile::open(directory.path(), id.0).expect("a new file"));
+        drop(RaftFile::open(directory.path(), id.0, &Default::default()).expect("a new file"));
         assert_eq!(load(), id);
 
         RaftFile::remove(directory.path()).expect("both files exist");

@@ -19,7 +19,7 @@ impl DatabaseSpec {
         let is_new = storage.len()? == 0;
         let database = self.builder().create_with_backend(storage)?;
         if is_new {
-            self.initialize(&database, prepare)?;
+            self.initialize(&database, None, prepare)?;
         }
         Ok(database)
     }

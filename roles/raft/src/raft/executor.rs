@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_cluster::link::{LinkPurpose, LinkTopic, Peer, compression};
+use rollcall_io::encryption::Keyring;
 use rollcall_io::executor::{self, Mailbox, RunningCore, WakeHandle, rt};
 use rollcall_io::links::{LinkEndpoint, LinkService, Links, ReplyFuture};
 use rollcall_meta_core::bootstrap::BootstrapConfig;
@@ -49,6 +50,8 @@ pub struct RaftOptions {
     pub local: Arc<LinkEndpoint>,
     /// The directory of the Raft file.
     pub directory: PathBuf,
+    /// The keys of that file.
+    pub keys: Keyring,
     /// The cluster name and the meta nodes that this node was started with.
     pub charter: BootstrapConfig,
     /// The heartbeat interval and the timeouts.
@@ -221,7 +224,7 @@ impl RaftThread {
             events: Rc::default(),
         };
         setup.events.borrow_mut().saved_index = Some(Arc::clone(&handle.saved_index));
-        let directory = RaftDirectory { path: options.directory.clone(), node: me };
+        let directory = RaftDirectory { path: options.directory.clone(), node: me, keys: options.keys.clone() };
         let disk = directory.open().await?;
         let member = RaftMember::start(disk, directory, setup, options.address.clone()).await;
         let member = member.map_err(|error| error.to_string())?;

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use openraft::EntryPayload;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use rollcall_io::encryption::{Cipher, Keyring};
 use rollcall_io::file::{read_if_exists, replace};
 use rollcall_meta_core::FileFormat;
 use rollcall_meta_core::cluster::EncodedState;
@@ -21,8 +22,8 @@ use serde::{Deserialize, Serialize};
 use super::record::{RaftRecordError, decode_record, encode_record};
 use super::types::{LogEntry, LogId, RaftSnapshotMeta, Vote};
 use crate::database::{
-    DatabaseSpec, FORMAT_KEY, METADATA, OpenError, begin_write, decode, encode, read_metadata,
-    set_format,
+    DatabaseSpec, METADATA, OpenError, SecretTable, begin_write, decode, encode, raise_format,
+    read_metadata,
 };
 
 /// The name and format of the Raft file.
@@ -39,13 +40,18 @@ pub(crate) const SPEC: DatabaseSpec = DatabaseSpec {
     cache_bytes: 4 << 20,
     remedy: "the file holds the Raft vote and log of this meta node, so never restore an older copy; remove it together with `raft-owner` and \
              `node` to rejoin the cluster as a new node",
+    tables: |walk| {
+        walk.skip(NEXT_SNAPSHOT);
+        walk.secret(&LOG)?;
+        walk.secret(&SNAPSHOT)
+    },
 };
 /// Records which node had a Raft file, to detect its loss. A node that forgot its vote could vote
 /// twice.
 const OWNER_FILE: &str = "raft-owner";
-const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
-const SNAPSHOT: TableDefinition<u64, &[u8]> = TableDefinition::new("snapshot");
-/// The records of a snapshot that is being written in pieces.
+const LOG: SecretTable<u64> = SecretTable::new("log");
+const SNAPSHOT: SecretTable<u64> = SecretTable::new("snapshot");
+/// The records of a snapshot that is being written in pieces. They are sealed for [`SNAPSHOT`].
 const NEXT_SNAPSHOT: TableDefinition<u64, &[u8]> = TableDefinition::new("snapshot.next");
 /// The snapshot bytes per record. redb rounds a record and its headers up to a power of two.
 const CHUNK_BYTES: usize = (1 << 20) - 256;
@@ -72,6 +78,7 @@ struct StoredSnapshotInfo {
 pub struct RaftFile {
     path: PathBuf,
     database: Database,
+    cipher: Cipher,
 }
 
 /// A failed read or write, with the file's path.
@@ -103,7 +110,7 @@ fn invalid_record(what: impl fmt::Display) -> impl FnOnce(RaftRecordError) -> Ra
 
 impl RaftFile {
     /// Opens or creates the file of this node and verifies all its content.
-    pub fn open(directory: &Path, node: u64) -> Result<Self, OpenError> {
+    pub fn open(directory: &Path, node: u64, keys: &Keyring) -> Result<Self, OpenError> {
         let owner = directory.join(OWNER_FILE);
         let failed = |error: io::Error| OpenError::File(owner.clone(), error.into());
         let mark = format!("{node:016x}\n");
@@ -112,8 +119,8 @@ impl RaftFile {
         if is_marked && !path.exists() {
             return Err(missing(&path, node));
         }
-        let opened = SPEC.open(directory, |write| prepare(write, node))?;
-        let file = Self { path: opened.path, database: opened.database };
+        let opened = SPEC.open(directory, keys, |write| prepare(write, node))?;
+        let file = Self { path: opened.path, database: opened.database, cipher: opened.cipher };
         file.verify(node)?;
         if !is_marked {
             replace(&owner, mark.as_bytes())
@@ -123,14 +130,15 @@ impl RaftFile {
     }
 
     /// Opens the file again after a failure. It is never created, even if the whole directory is empty: this node has voted with it.
-    pub(crate) fn reopen(directory: &Path, node: u64) -> Result<Self, OpenError> {
+    pub(crate) fn reopen(directory: &Path, node: u64, keys: &Keyring) -> Result<Self, OpenError> {
         let path = directory.join(SPEC.file);
         if !path.exists() {
             return Err(missing(&path, node));
         }
         let database = SPEC.reopen(&path);
         let database = database.map_err(|error| SPEC.classify_error(&path, error))?;
-        let file = Self { path, database };
+        let cipher = SPEC.cipher_of(&path, &database, keys)?;
+        let file = Self { path, database, cipher };
         file.verify(node).map(|()| file)
     }
 
@@ -161,13 +169,13 @@ impl RaftFile {
         self.read_value::<LogId>(COMMITTED)?;
         let purged = self.read_value::<LogId>(PURGED)?;
         let first = purged.map_or(0, |purged| purged.index + 1);
-        let log = self.database.begin_read()?.open_table(LOG)?;
+        let log = self.database.begin_read()?.open_table(LOG.0)?;
         for (expected, record) in (first..).zip(log.iter()?) {
             let (index, bytes) = record?;
             if index.value() != expected {
                 return Err(RaftStorageFault::Record(format!("log entry {expected} is missing")));
             }
-            entry(expected, bytes.value())?;
+            entry(&self.cipher, expected, bytes.value())?;
         }
         self.read_snapshot(|_| ()).map(drop)
     }
@@ -193,9 +201,9 @@ impl RaftFile {
     }
 
     fn read_last(&self) -> Result<Option<LogId>, RaftStorageFault> {
-        let log = self.database.begin_read()?.open_table(LOG)?;
+        let log = self.database.begin_read()?.open_table(LOG.0)?;
         let last = log.last()?;
-        let last = last.map(|(index, bytes)| entry(index.value(), bytes.value()));
+        let last = last.map(|(index, bytes)| entry(&self.cipher, index.value(), bytes.value()));
         last.transpose().map(|entry| entry.map(|entry| entry.log_id))
     }
 
@@ -214,7 +222,7 @@ impl RaftFile {
         bytes_max: usize,
     ) -> Result<Vec<LogEntry>, RaftStorageFault> {
         let (mut entries, mut bytes_read) = (Vec::new(), 0);
-        let log = self.database.begin_read()?.open_table(LOG)?;
+        let log = self.database.begin_read()?.open_table(LOG.0)?;
         for record in
             log.range::<u64>((range.start_bound().cloned(), range.end_bound().cloned()))?
         {
@@ -223,7 +231,7 @@ impl RaftFile {
             if bytes_read > bytes_max && !entries.is_empty() {
                 break;
             }
-            entries.push(entry(index.value(), bytes.value())?);
+            entries.push(entry(&self.cipher, index.value(), bytes.value())?);
         }
         Ok(entries)
     }
@@ -240,19 +248,21 @@ impl RaftFile {
         committed: Option<LogId>,
     ) -> Result<(), RaftFileError> {
         self.transact(|write| {
-            let mut log = write.open_table(LOG)?;
+            let mut log = write.open_table(LOG.0)?;
             for entry in entries {
                 let index = entry.log_id.index;
-                log.insert(index, &*encode_record(index, &encode(entry)))?;
+                let record = encode_record(index, &encode(entry));
+                log.insert(index, &*LOG.seal(&self.cipher, &index, record))?;
             }
-            raise_format(write, entries.iter().map(format_of).max().unwrap_or_default())?;
+            let format = entries.iter().map(format_of).max().unwrap_or_default();
+            raise_format(write, SPEC.format_for(format))?;
             committed.map_or(Ok(()), |committed| Ok(put(write, COMMITTED, &committed)?))
         })
     }
 
     /// Removes the entries from this index on.
     pub(crate) fn truncate(&self, from: u64) -> Result<(), RaftFileError> {
-        self.transact(|write| Ok(write.open_table(LOG)?.retain_in(from.., |_, _| false)?))
+        self.transact(|write| Ok(write.open_table(LOG.0)?.retain_in(from.., |_, _| false)?))
     }
 
     /// Removes the entries up to and including this one.
@@ -289,10 +299,11 @@ impl RaftFile {
             return Ok(None);
         };
         let mut found = 0;
-        for record in self.database.begin_read()?.open_table(SNAPSHOT)?.iter()? {
+        for record in self.database.begin_read()?.open_table(SNAPSHOT.0)?.iter()? {
             let (number, bytes) = record?;
             let number = number.value();
-            let chunk = decode_record(number, bytes.value());
+            let record = SNAPSHOT.open(&self.cipher, &number, bytes.value())?;
+            let chunk = decode_record(number, &record);
             let chunk = chunk.map_err(invalid_record(format_args!("snapshot piece {number}")))?;
             found += chunk.len() as u64;
             on_chunk(chunk);
@@ -315,13 +326,13 @@ impl RaftFile {
             if self.has_newer_snapshot(meta)? {
                 return Ok(());
             }
-            put_snapshot(write, meta, data)
+            put_snapshot(write, &self.cipher, meta, data)
         })
     }
 
     /// Writes a piece of a snapshot beside the stored one, from record `first` on. Returns the number of the next record.
     pub(crate) fn stage_snapshot(&self, first: u64, piece: &[u8]) -> Result<u64, RaftFileError> {
-        self.transact(|write| put_chunks(write, NEXT_SNAPSHOT, first, piece.chunks(CHUNK_BYTES)))?;
+        self.transact(|write| put_chunks(write, &self.cipher, NEXT_SNAPSHOT, first, piece.chunks(CHUNK_BYTES)))?;
         Ok(first + piece.len().div_ceil(CHUNK_BYTES) as u64)
     }
 
@@ -336,8 +347,8 @@ impl RaftFile {
                 write.delete_table(NEXT_SNAPSHOT)?;
                 return Ok(());
             }
-            write.delete_table(SNAPSHOT)?;
-            write.rename_table(NEXT_SNAPSHOT, SNAPSHOT)?;
+            write.delete_table(SNAPSHOT.0)?;
+            write.rename_table(NEXT_SNAPSHOT, SNAPSHOT.0)?;
             put_snapshot_info(write, meta, data)
         })
     }
@@ -352,7 +363,7 @@ impl RaftFile {
             if self.has_newer_snapshot(meta)? {
                 return Ok(());
             }
-            put_snapshot(write, meta, data)?;
+            put_snapshot(write, &self.cipher, meta, data)?;
             meta.last_log_id.map_or(Ok(()), |last| purge_log(write, last))
         })
     }
@@ -369,8 +380,8 @@ impl RaftFile {
         data: &EncodedState,
     ) -> Result<(), RaftFileError> {
         self.transact(|write| {
-            put_snapshot(write, meta, data)?;
-            write.open_table(LOG)?.retain(|_, _| false)?;
+            put_snapshot(write, &self.cipher, meta, data)?;
+            write.open_table(LOG.0)?.retain(|_, _| false)?;
             if let Some(last) = meta.last_log_id {
                 put(write, PURGED, &last)?;
                 put(write, COMMITTED, &last)?;
@@ -435,22 +446,24 @@ fn missing(path: &Path, node: u64) -> OpenError {
 }
 
 fn purge_log(write: &WriteTransaction, to: LogId) -> Result<(), RaftStorageFault> {
-    write.open_table(LOG)?.retain_in(..=to.index, |_, _| false)?;
+    write.open_table(LOG.0)?.retain_in(..=to.index, |_, _| false)?;
     Ok(put(write, PURGED, &to)?)
 }
 
 fn put_snapshot(
     write: &WriteTransaction,
+    cipher: &Cipher,
     meta: &RaftSnapshotMeta,
     data: &EncodedState,
 ) -> Result<(), RaftStorageFault> {
-    put_chunks(write, SNAPSHOT, 0, data.pieces(CHUNK_BYTES))?;
+    put_chunks(write, cipher, SNAPSHOT.0, 0, data.pieces(CHUNK_BYTES))?;
     put_snapshot_info(write, meta, data)
 }
 
 /// Writes snapshot records from number `first` on. Record 0 replaces the table.
 fn put_chunks(
     write: &WriteTransaction,
+    cipher: &Cipher,
     table: TableDefinition<u64, &[u8]>,
     first: u64,
     data: impl Iterator<Item = impl AsRef<[u8]>>,
@@ -460,7 +473,8 @@ fn put_chunks(
     }
     let mut chunks = write.open_table(table)?;
     for (number, chunk) in (first..).zip(data) {
-        chunks.insert(number, &*encode_record(number, chunk.as_ref()))?;
+        let record = encode_record(number, chunk.as_ref());
+        chunks.insert(number, &*SNAPSHOT.seal(cipher, &number, record))?;
     }
     Ok(())
 }
@@ -470,15 +484,15 @@ fn put_snapshot_info(
     meta: &RaftSnapshotMeta,
     data: &EncodedState,
 ) -> Result<(), RaftStorageFault> {
-    raise_format(write, data.file_format())?;
+    raise_format(write, SPEC.format_for(data.file_format()))?;
     let info = StoredSnapshotInfo { meta: meta.clone(), bytes: data.len() as u64 };
     Ok(put(write, SNAPSHOT_META, &info)?)
 }
 
 /// Writes the initial content of a new file.
 fn prepare(write: &WriteTransaction, node: u64) -> Result<(), redb::Error> {
-    write.open_table(LOG)?;
-    write.open_table(SNAPSHOT)?;
+    write.open_table(LOG.0)?;
+    write.open_table(SNAPSHOT.0)?;
     put(write, NODE, &node)
 }
 
@@ -500,21 +514,11 @@ fn format_of(entry: &LogEntry) -> FileFormat {
     }
 }
 
-/// Keeps the releases that lack this format from opening the file.
-fn raise_format(write: &WriteTransaction, format: FileFormat) -> Result<(), redb::Error> {
-    let format = SPEC.format_for(format);
-    let stored =
-        write.open_table(METADATA)?.get(FORMAT_KEY)?.and_then(|it| it.value().try_into().ok());
-    if stored.map(u32::from_le_bytes) < Some(format) {
-        set_format(write, format)?;
-    }
-    Ok(())
-}
-
 /// Decodes a log record.
-fn entry(index: u64, bytes: &[u8]) -> Result<LogEntry, RaftStorageFault> {
+fn entry(cipher: &Cipher, index: u64, bytes: &[u8]) -> Result<LogEntry, RaftStorageFault> {
     let what = format_args!("log entry {index}");
-    let body = decode_record(index, bytes).map_err(invalid_record(what))?;
+    let record = LOG.open(cipher, &index, bytes)?;
+    let body = decode_record(index, &record).map_err(invalid_record(what))?;
     let stored = decode::<LogEntry>(body).filter(|entry| entry.log_id.index == index);
     stored.ok_or(RaftRecordError::Undecodable).map_err(invalid_record(what))
 }

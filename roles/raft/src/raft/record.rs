@@ -5,6 +5,8 @@
 //! ```
 //! redb checksums pages. The record's index also detects an intact record under the wrong key.
 
+use rollcall_io::encryption::SEAL_BYTES;
+
 /// The length of the checksum and the index.
 const HEAD: usize = 4 + 8;
 
@@ -32,7 +34,8 @@ pub(crate) enum RaftRecordError {
 
 /// Builds the record for a body.
 pub(crate) fn encode_record(index: u64, body: &[u8]) -> Vec<u8> {
-    let mut bytes = vec![0; HEAD];
+    let mut bytes = Vec::with_capacity(HEAD + body.len() + SEAL_BYTES);
+    bytes.resize(HEAD, 0);
     bytes[4..].copy_from_slice(&index.to_le_bytes());
     bytes.extend_from_slice(body);
     let checksum = crc32fast::hash(&bytes[4..]);

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::path::{Path, PathBuf};
 
+use rollcall_io::encryption::Keyring;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::limits;
 use rollcall_protocol::model::names::NodeId;
@@ -25,22 +26,23 @@ pub(super) trait RaftStorage: 'static {
 pub(super) struct RaftDirectory {
     pub(super) path: PathBuf,
     pub(super) node: NodeId,
+    pub(super) keys: Keyring,
 }
 
 impl RaftDirectory {
     /// Opens or creates the file. An empty directory must come with a new node id.
     pub(super) async fn open(&self) -> Result<RaftDisk, String> {
-        let Self { path, node } = self.clone();
-        start_disk(move || RaftFile::open(&path, node.0).map_err(|error| error.to_string())).await
+        let Self { path, node, keys } = self.clone();
+        start_disk(move || RaftFile::open(&path, node.0, &keys).map_err(|error| error.to_string())).await
     }
 }
 
 impl RaftStorage for RaftDirectory {
     async fn reopen(&self) -> Result<RaftDisk, String> {
-        let Self { path, node } = self.clone();
+        let Self { path, node, keys } = self.clone();
         start_disk(move || {
             probe(&path)?;
-            RaftFile::reopen(&path, node.0).map_err(|error| error.to_string())
+            RaftFile::reopen(&path, node.0, &keys).map_err(|error| error.to_string())
         })
         .await
     }

@@ -24,7 +24,7 @@ struct Stores;
 impl StoreBuilder<TypeConfig, RaftLog, ClusterStateMachine, TempDir> for Stores {
     async fn build(&self) -> Result<(TempDir, RaftLog, ClusterStateMachine), StorageError> {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let file = RaftFile::open(directory.path(), 1).expect("a new file");
+        let file = RaftFile::open(directory.path(), 1, &Default::default()).expect("a new file");
         let disk = RaftDisk::start(file).expect("a thread");
         let feed = Rc::new(RefCell::new(ConsensusEventQueue::default()));
         let replica = ClusterStateMachine::load(disk.clone(), feed, Rc::default())

@@ -6,37 +6,44 @@
 use std::sync::Arc;
 
 use redb::{
-    Database, ReadableDatabase, ReadableTable, TableDefinition, TableError, WriteTransaction,
+    Database, ReadableDatabase, ReadableTable, TableError, WriteTransaction,
 };
+use rollcall_io::encryption::Cipher;
 use rollcall_meta_core::config_store::{ConfigChange, ConfigEntry, ConfigStore};
 
-use crate::database::{METADATA, decode, encode, read_metadata};
+use crate::database::{METADATA, SecretTable, decode, encode, read_metadata};
 
 /// Created by the first entry.
-const CONFIGS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("configs");
+pub(super) const CONFIGS: SecretTable<&[u8]> = SecretTable::new("configs");
 
 /// The key of the end of the history in the metadata table.
 const CURSOR_KEY: &str = "config_cursor";
 
 /// Reads all entries and the end of their history.
-pub(super) fn read(database: &Database) -> Result<ConfigStore, redb::Error> {
+pub(super) fn read(database: &Database, cipher: &Cipher) -> Result<ConfigStore, redb::Error> {
     let cursor = read_metadata(database, CURSOR_KEY)?.and_then(|it| decode(&it)?);
-    Ok(read_entries(database)?.with_cursor(cursor))
+    Ok(read_entries(database, cipher)?.with_cursor(cursor))
 }
 
-fn read_entries(database: &Database) -> Result<ConfigStore, redb::Error> {
-    let table = match database.begin_read()?.open_table(CONFIGS) {
+fn read_entries(database: &Database, cipher: &Cipher) -> Result<ConfigStore, redb::Error> {
+    let table = match database.begin_read()?.open_table(CONFIGS.0) {
         Err(TableError::TableDoesNotExist(_)) => return Ok(ConfigStore::default()),
         table => table?,
     };
     let undecodable = || redb::Error::Corrupted("a config entry cannot be decoded".to_owned());
     let rows = table.iter()?;
-    rows.map(|row| decode::<Arc<ConfigEntry>>(row?.1.value()).ok_or_else(undecodable)).collect()
+    let entries = rows.map(|row| {
+        let (key, value) = row?;
+        let plain = CONFIGS.open(cipher, &key.value(), value.value())?;
+        decode::<Arc<ConfigEntry>>(&plain).ok_or_else(undecodable)
+    });
+    entries.collect()
 }
 
 /// Changes the table, which holds `stored`, so that it holds `after`.
 pub(super) fn write(
     write: &WriteTransaction,
+    cipher: &Cipher,
     stored: &ConfigStore,
     after: &ConfigStore,
 ) -> Result<(), redb::Error> {
@@ -47,10 +54,13 @@ pub(super) fn write(
     if changes.peek().is_none() {
         return Ok(());
     }
-    let mut table = write.open_table(CONFIGS)?;
+    let mut table = write.open_table(CONFIGS.0)?;
     for change in changes {
         match change {
-            ConfigChange::Stored(entry) => table.insert(&*row_key(entry), &*encode(entry))?,
+            ConfigChange::Stored(entry) => {
+                let key = row_key(entry);
+                table.insert(&*key, &*CONFIGS.seal(cipher, &&*key, encode(entry)))?
+            }
             ConfigChange::Removed(entry) => table.remove(&*row_key(entry))?,
         };
     }

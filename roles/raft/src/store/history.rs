@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::ops::RangeInclusive;
 
-use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTableMetadata, TableDefinition};
+use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
+use rollcall_io::encryption::Cipher;
 use rollcall_meta_core::cluster_settings::deleted_namespaces::DeletedNamespaces;
 use rollcall_meta_core::config_store::{
     ConfigKey, ConfigVersion, HistoryCursor, VersionPage, VersionQuery, VersionSummary,
@@ -22,20 +23,27 @@ use rollcall_meta_core::config_store::{
 use rollcall_meta_core::limits;
 use serde::{Deserialize, Serialize};
 
-use crate::database::{decode, encode, read_metadata};
+use crate::database::{SecretTable, TableWalk, decode, encode, read_metadata};
 
 pub(super) use writer::{HistoryUpdate, write};
 
 type Bytes = &'static [u8];
 
-/// By id and record number: the version, compressed with zstd.
-const VERSIONS: TableDefinition<(u64, u32), Bytes> = TableDefinition::new("config_versions");
+/// By id and record number: the version, compressed with zstd. A purged version has no records.
+const VERSIONS: SecretTable<(u64, u32)> = SecretTable::new("config_versions");
 /// By id: a [`SummaryRow`].
-const SUMMARIES: TableDefinition<u64, Bytes> = TableDefinition::new("config_summaries");
+const SUMMARIES: SecretTable<u64> = SecretTable::new("config_summaries");
 /// The encoded key and the id of each version.
 const INDEX: TableDefinition<(Bytes, u64), ()> = TableDefinition::new("config_index");
 /// The key of the [`Extent`] in the metadata table.
 const EXTENT_KEY: &str = "config_history";
+
+pub(super) fn visit_tables(walk: &mut TableWalk<'_>) -> Result<(), redb::Error> {
+    walk.secret(&VERSIONS)?;
+    walk.secret(&SUMMARIES)?;
+    walk.plain(INDEX)?;
+    walk.plain(writer::SURPLUS)
+}
 
 /// Which versions a node keeps.
 #[derive(Clone, Copy, Debug)]
@@ -90,7 +98,17 @@ fn damaged() -> redb::Error {
     redb::Error::Corrupted("a version of a config entry cannot be decoded".to_owned())
 }
 
-fn row_of(bytes: &[u8]) -> Result<SummaryRow, redb::Error> {
+/// The stored summary of a version that the index or another table names.
+fn summary_row(
+    summaries: &impl ReadableTable<u64, Bytes>,
+    cipher: &Cipher,
+    id: u64,
+) -> Result<SummaryRow, redb::Error> {
+    row_of(cipher, id, summaries.get(id)?.ok_or_else(damaged)?.value())
+}
+
+fn row_of(cipher: &Cipher, id: u64, stored: &[u8]) -> Result<SummaryRow, redb::Error> {
+    let bytes = &*SUMMARIES.open(cipher, &id, stored)?;
     let mut row: SummaryRow = decode(bytes).ok_or_else(damaged)?;
     let used = bincode::serialized_size(&row).ok().and_then(|it| usize::try_from(it).ok());
     let rest = used.and_then(|used| bytes.get(used..)).ok_or_else(damaged)?;
@@ -110,6 +128,7 @@ fn records_of(id: u64) -> RangeInclusive<(u64, u32)> {
 
 /// The history at one moment. Every call blocks.
 pub struct HistoryReader {
+    cipher: Cipher,
     extent: Extent,
     last_id: u64,
     versions: ReadOnlyTable<(u64, u32), Bytes>,
@@ -120,6 +139,7 @@ pub struct HistoryReader {
 impl HistoryReader {
     pub(super) fn open(
         database: &Database,
+        cipher: &Cipher,
         cursor: Option<HistoryCursor>,
     ) -> Result<Option<Self>, redb::Error> {
         let extent = read_metadata(database, EXTENT_KEY)?.and_then(|it| decode::<Extent>(&it));
@@ -129,10 +149,11 @@ impl HistoryReader {
         };
         let read = database.begin_read()?;
         Ok(Some(Self {
+            cipher: cipher.clone(),
             extent,
             last_id: cursor.last_id,
-            versions: read.open_table(VERSIONS)?,
-            summaries: read.open_table(SUMMARIES)?,
+            versions: read.open_table(VERSIONS.0)?,
+            summaries: read.open_table(SUMMARIES.0)?,
             index: read.open_table(INDEX)?,
         }))
     }
@@ -159,7 +180,8 @@ impl HistoryReader {
                 if page.versions.len() == limit {
                     break;
                 }
-                let summary = row_of(row?.1.value())?.summary;
+                let (id, row) = row?;
+                let summary = row_of(&self.cipher, id.value(), row.value())?.summary;
                 let first_id = match first_ids.entry(summary.key.clone()) {
                     Entry::Occupied(known) => *known.get(),
                     Entry::Vacant(new) => *new.insert(self.first_id(&summary.key, deleted)?),
@@ -172,8 +194,8 @@ impl HistoryReader {
         let ids_below = |id: u64| self.index.range((&*key, first_id.min(id))..(&*key, id));
         page.total = ids_below(u64::MAX)?.count();
         for indexed in ids_below(below)?.rev().skip(query.skip).take(limit) {
-            let row = self.summaries.get(indexed?.0.value().1)?.ok_or_else(damaged)?;
-            page.versions.push(row_of(row.value())?.summary);
+            let row = summary_row(&self.summaries, &self.cipher, indexed?.0.value().1)?;
+            page.versions.push(row.summary);
         }
         if let Some(first) = page.versions.first().filter(|_| query.checks_gaps) {
             page.may_lack_later = self.gap(below)?.is_some_and(|it| *it.end() > first.id);
@@ -210,8 +232,7 @@ impl HistoryReader {
         }
         let key = encode(key);
         for indexed in self.index.range((&*key, first_id)..(&*key, u64::MAX))? {
-            let row = self.summaries.get(indexed?.0.value().1)?.ok_or_else(damaged)?;
-            let version = row_of(row.value())?.summary;
+            let version = summary_row(&self.summaries, &self.cipher, indexed?.0.value().1)?.summary;
             match (&version.before, &version.after) {
                 _ if !version.gray_name.is_empty() => (),
                 // The entry was created after the cut.
@@ -227,7 +248,8 @@ impl HistoryReader {
     pub fn version(&self, id: u64) -> Result<Option<ConfigVersion>, redb::Error> {
         let mut joined = Vec::new();
         for record in self.versions.range(records_of(id))? {
-            joined.extend_from_slice(record?.1.value());
+            let (key, record) = record?;
+            joined.extend_from_slice(&VERSIONS.open(&self.cipher, &key.value(), record.value())?);
         }
         (!joined.is_empty()).then(|| VersionBytes::decode(&joined).ok_or_else(damaged)).transpose()
     }
@@ -279,7 +301,7 @@ impl HistoryReader {
                     id,
                     number: key.value().1,
                     is_last: stored.peek().is_none(),
-                    bytes: record.value().to_vec(),
+                    bytes: VERSIONS.open(&self.cipher, &key.value(), record.value())?.into_owned(),
                 });
             }
         }

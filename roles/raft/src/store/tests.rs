@@ -92,7 +92,7 @@ fn apply_and_record(store: &mut SettingsStore, state: &mut MetaState, command: M
 }
 
 fn reopened(directory: impl AsRef<Path>) -> MetaState {
-    SettingsStore::open(directory.as_ref()).expect("sound").1
+    SettingsStore::open(directory.as_ref(), &Default::default()).expect("sound").1
 }
 
 fn directory() -> TempDir {
@@ -102,7 +102,7 @@ fn directory() -> TempDir {
 #[test]
 fn a_cluster_node_writes_only_the_commands_once_the_file_has_its_state() {
     let (directory, cluster) = (directory(), ClusterId(7));
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     apply_and_record(&mut store, &mut state, put("standalone", 1, "value"));
     let mut state = MetaState::default();
     let commands = every_kind();
@@ -117,14 +117,14 @@ fn a_cluster_node_writes_only_the_commands_once_the_file_has_its_state() {
     }
 
     drop(store);
-    let (store, stored) = SettingsStore::open(directory.path()).expect("sound");
+    let (store, stored) = SettingsStore::open(directory.path(), &Default::default()).expect("sound");
     assert_eq!((store.cluster(), stored), (Some(cluster), state));
 }
 
 #[test]
 fn every_command_is_there_after_a_restart() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     assert_eq!(state, MetaState::default());
 
     for command in every_kind() {
@@ -162,12 +162,12 @@ fn format_1_is_read() {
     assert_eq!((FORMAT_1, before.len(), crc32fast::hash(&before)), (1, 811, 3_084_425_412));
     let mut bytes = encode(&state);
     bytes.truncate(bytes.len() - 8);
-    let (mut store, _) = SettingsStore::open(directory.path()).expect("the first start");
+    let (mut store, _) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     let database = store.database.take().expect("open");
     overwrite_format(&database, FORMAT_1, Some(&bytes));
     drop(database);
 
-    let (mut store, stored) = SettingsStore::open(directory.path()).expect("a file from before");
+    let (mut store, stored) = SettingsStore::open(directory.path(), &Default::default()).expect("a file from before");
     assert_eq!(stored, state);
     for command in every_kind() {
         // The two `Put` commands repeat their versions and are refused.
@@ -188,7 +188,7 @@ fn a_recorded_file_of_format_1_is_upgraded() {
             .expect("room");
         assert_eq!(format_of(&directory), FORMAT_1);
 
-        let (store, state) = SettingsStore::open(directory.path()).expect("a file from before");
+        let (store, state) = SettingsStore::open(directory.path(), &Default::default()).expect("a file from before");
         drop(store);
 
         let off: Vec<_> = state.clients_off().map(|it| it.client.ip).collect();
@@ -203,7 +203,7 @@ fn a_recorded_file_of_format_1_is_upgraded() {
 #[test]
 fn versions_only_grow_over_a_restart() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     for command in every_kind() {
         apply_and_record(&mut store, &mut state, command);
     }
@@ -228,7 +228,7 @@ fn the_settings_of_a_former_cluster_are_copied_before_they_are_replaced() {
     let (mut former, empty) = (MetaState::default(), MetaState::default());
     former.apply(put("kept", 1, "yes")).expect("room");
     let save = |state: &MetaState, cluster| {
-        let (mut store, _) = SettingsStore::open(directory.path()).expect("a sound file");
+        let (mut store, _) = SettingsStore::open(directory.path(), &Default::default()).expect("a sound file");
         for _ in 0..2 {
             store.replace(state, Some(ClusterId(cluster))).expect("room");
         }
@@ -247,7 +247,7 @@ fn the_settings_of_a_former_cluster_are_copied_before_they_are_replaced() {
 #[test]
 fn a_long_log_is_compacted() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     let value: Arc<str> = "x".repeat(100 << 10).into();
 
     for version in 1..=100 {
@@ -268,7 +268,7 @@ fn an_invalid_file_is_refused_and_left_unchanged() {
         let path = directory.path().join(SPEC.file);
         fs::write(&path, content).expect("room");
 
-        let refused = SettingsStore::open(directory.path()).expect_err("damaged");
+        let refused = SettingsStore::open(directory.path(), &Default::default()).expect_err("damaged");
 
         let text = refused.to_string();
         assert!(text.contains("operators.redb: damaged: "), "{text}");
@@ -280,12 +280,12 @@ fn an_invalid_file_is_refused_and_left_unchanged() {
 #[test]
 fn another_format_is_refused_by_its_number() {
     let directory = directory();
-    let (store, _) = SettingsStore::open(directory.path()).expect("the first start");
+    let (store, _) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     let database = store.database.expect("open");
     overwrite_format(&database, SPEC.extended_format + 1, None);
     drop(database);
 
-    let refused = SettingsStore::open(directory.path()).expect_err("a newer format");
+    let refused = SettingsStore::open(directory.path(), &Default::default()).expect_err("a newer format");
 
     assert!(
         matches!(refused, OpenError::Format { found, .. } if found == SPEC.extended_format + 1),
@@ -297,7 +297,7 @@ fn another_format_is_refused_by_its_number() {
 #[test]
 fn a_changed_byte_is_refused_or_changes_nothing() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     for command in every_kind() {
         apply_and_record(&mut store, &mut state, command);
     }
@@ -311,7 +311,7 @@ fn a_changed_byte_is_refused_or_changes_nothing() {
         let mut damaged = sound.clone();
         damaged[offset] ^= 0x10;
         fs::write(&path, &damaged).expect("room");
-        match SettingsStore::open(directory.path()) {
+        match SettingsStore::open(directory.path(), &Default::default()) {
             Ok((_, stored)) => assert_eq!(stored, state, "byte {offset}"),
             Err(_) => refused += 1,
         }
@@ -324,7 +324,7 @@ fn a_changed_byte_is_refused_or_changes_nothing() {
 fn a_damaged_header_or_a_wrong_file_length_is_refused_or_changes_nothing() {
     const HEADER_BYTES: usize = 320;
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     for command in every_kind() {
         apply_and_record(&mut store, &mut state, command);
     }
@@ -346,7 +346,7 @@ fn a_damaged_header_or_a_wrong_file_length_is_refused_or_changes_nothing() {
 
     for (what, damaged) in flipped.chain(resized) {
         fs::write(&path, damaged).expect("room");
-        match SettingsStore::open(directory.path()) {
+        match SettingsStore::open(directory.path(), &Default::default()) {
             Ok((_, stored)) => assert_eq!(stored, state, "{what}"),
             Err(error) => assert!(error.to_string().contains(SPEC.file), "{what}: {error}"),
         }
@@ -356,7 +356,7 @@ fn a_damaged_header_or_a_wrong_file_length_is_refused_or_changes_nothing() {
 #[test]
 fn a_changed_byte_after_a_kill_loses_no_command_silently() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     for command in every_kind() {
         apply_and_record(&mut store, &mut state, command);
     }
@@ -370,7 +370,7 @@ fn a_changed_byte_after_a_kill_loses_no_command_silently() {
         let mut damaged = killed.clone();
         damaged[offset] ^= 0x10;
         fs::write(&path, &damaged).expect("room");
-        if let Ok((_, stored)) = SettingsStore::open(directory.path()) {
+        if let Ok((_, stored)) = SettingsStore::open(directory.path(), &Default::default()) {
             assert_eq!(stored, state, "byte {offset}");
         }
     }
@@ -379,7 +379,7 @@ fn a_changed_byte_after_a_kill_loses_no_command_silently() {
 #[test]
 fn the_file_is_for_its_user_only_and_no_pipe_is_waited_for() {
     let directory = directory();
-    drop(SettingsStore::open(directory.path()).expect("the first start"));
+    drop(SettingsStore::open(directory.path(), &Default::default()).expect("the first start"));
     let path = directory.path().join(SPEC.file);
     let mode = fs::metadata(&path).expect("a file").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
@@ -388,7 +388,7 @@ fn the_file_is_for_its_user_only_and_no_pipe_is_waited_for() {
     let made = Command::new("mkfifo").arg(&path).status();
     assert!(made.expect("every host has it").success());
 
-    let refused = SettingsStore::open(directory.path()).expect_err("a pipe");
+    let refused = SettingsStore::open(directory.path(), &Default::default()).expect_err("a pipe");
     assert!(refused.to_string().contains("not a regular file"), "{refused}");
 }
 
@@ -396,7 +396,7 @@ fn the_file_is_for_its_user_only_and_no_pipe_is_waited_for() {
 #[ignore = "system tier: needs root to mount a file system"]
 fn a_file_of_format_1_opens_on_a_full_disk() {
     let disk = SmallFileSystem::mount();
-    let (mut store, mut state) = SettingsStore::open(disk.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(disk.path(), &Default::default()).expect("the first start");
     let large = "x".repeat(1 << 20);
     apply_and_record(&mut store, &mut state, put("a", 1, &large[1 << 10..]));
     let database = store.database.take().expect("open");
@@ -404,7 +404,7 @@ fn a_file_of_format_1_opens_on_a_full_disk() {
     drop(database);
     disk.fill();
 
-    let (mut store, stored) = SettingsStore::open(disk.path()).expect("a start on a full disk");
+    let (mut store, stored) = SettingsStore::open(disk.path(), &Default::default()).expect("a start on a full disk");
     assert!(store.database.is_none(), "there was no room");
     assert_eq!((format_of(disk.path()), &stored), (FORMAT_1, &state));
     disk.free();
@@ -418,7 +418,7 @@ fn a_file_of_format_1_opens_on_a_full_disk() {
 #[ignore = "system tier: needs root to mount a file system"]
 fn a_full_disk_refuses_a_command_and_takes_it_when_there_is_room() {
     let disk = SmallFileSystem::mount();
-    let (mut store, mut state) = SettingsStore::open(disk.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(disk.path(), &Default::default()).expect("the first start");
     apply_and_record(&mut store, &mut state, put("a", 1, "one"));
     disk.fill();
     let large = put("b", 1, &"x".repeat(2 << 20));
@@ -428,7 +428,7 @@ fn a_full_disk_refuses_a_command_and_takes_it_when_there_is_room() {
     let refused = store.record(&large, &after).expect_err("no room");
     let again = store.record(&large, &after).expect_err("no room");
     drop(store);
-    let (mut store, stored) = SettingsStore::open(disk.path()).expect("a start on a full disk");
+    let (mut store, stored) = SettingsStore::open(disk.path(), &Default::default()).expect("a start on a full disk");
     assert_eq!(stored, state, "nothing was changed");
     store.record(&large, &after).expect_err("no room");
     disk.free();
@@ -439,7 +439,7 @@ fn a_full_disk_refuses_a_command_and_takes_it_when_there_is_room() {
         assert!(text.starts_with("the change was not applied"), "{text}");
         assert!(text.contains("operators.redb"), "{text}");
     }
-    let (_, stored) = SettingsStore::open(disk.path()).expect("sound");
+    let (_, stored) = SettingsStore::open(disk.path(), &Default::default()).expect("sound");
     assert_eq!(stored, state, "without the command that was refused");
 }
 
@@ -447,7 +447,7 @@ fn a_full_disk_refuses_a_command_and_takes_it_when_there_is_room() {
 #[ignore = "system tier: needs root to mount a file system"]
 fn a_full_disk_leaves_the_history_readable_and_a_further_refusal_leaves_the_file_open() {
     let disk = SmallFileSystem::mount();
-    let (mut store, mut state) = SettingsStore::open(disk.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(disk.path(), &Default::default()).expect("the first start");
     store.stage(Vec::new(), HistoryRetention { since_ms: 0, bytes_max: u64::MAX });
     apply_and_record(
         &mut store,
@@ -470,7 +470,7 @@ fn a_full_disk_leaves_the_history_readable_and_a_further_refusal_leaves_the_file
 #[test]
 fn the_first_gray_version_migrates_the_entries_of_release_0_5() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     apply_and_record(
         &mut store,
         &mut state,
@@ -490,7 +490,7 @@ fn the_first_gray_version_migrates_the_entries_of_release_0_5() {
     write.open_table(rows).expect("a table").insert(&*encode(&key), &*encode(&row)).expect("room");
     write.commit().expect("room");
     drop(store);
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("a sound file");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("a sound file");
     let entry = Arc::clone(state.configs().get(&key).expect("the entry"));
     assert_eq!((entry.tags(), entry.data_key(), encode(&entry)), ("a,b", "key", encode(&row)));
 
@@ -518,7 +518,7 @@ fn the_first_gray_version_migrates_the_entries_of_release_0_5() {
 #[test]
 fn a_draft_is_stored_beside_its_entry_and_the_format_stays_raised_without_it() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("a new file");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
     let extend = MetaCommand::UseExtendedRecords(HistoryCursor { history: 1, last_id: 0 });
     for command in [extend, config("a", Some("1"))] {
         apply_and_record(&mut store, &mut state, command);
@@ -536,7 +536,7 @@ fn a_draft_is_stored_beside_its_entry_and_the_format_stays_raised_without_it() {
         drop(store);
         assert_eq!((format_of(&directory), &reopened(&directory)), (SPEC.extended_format, &state));
         assert_eq!(state.configs().len_all(), count);
-        store = SettingsStore::open(directory.path()).expect("a sound file").0;
+        store = SettingsStore::open(directory.path(), &Default::default()).expect("a sound file").0;
     }
 }
 
@@ -556,7 +556,7 @@ fn config(data_id: &str, content: Option<&str>) -> MetaCommand {
 #[test]
 fn config_entries_stay_out_of_the_log_of_commands() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     let value = put("kept", 1, "value");
 
     for command in [
@@ -578,7 +578,7 @@ fn config_entries_stay_out_of_the_log_of_commands() {
 #[test]
 fn config_entries_of_a_cluster_raise_the_format_and_replace_those_in_the_file() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     apply_and_record(&mut store, &mut state, config("standalone", Some("x")));
     let (cluster, mut state) = (ClusterId(7), MetaState::default());
     store.save(cluster, None, &state).expect("room");
@@ -594,7 +594,7 @@ fn config_entries_of_a_cluster_raise_the_format_and_replace_those_in_the_file() 
 #[test]
 fn a_config_entry_that_a_failed_write_has_left_is_removed_by_the_next() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     apply_and_record(&mut store, &mut state.clone(), config("refused", Some("x")));
     // As after a commit that reached the disk but returned an error.
     (store.database, store.configs) = (None, ConfigStore::default());
@@ -609,7 +609,7 @@ fn a_config_entry_that_a_failed_write_has_left_is_removed_by_the_next() {
 #[test]
 fn commands_from_before_and_after_an_upgrade_are_replayed_under_their_own_limits() {
     let directory = TempDir::new().expect("a directory");
-    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("a new file");
+    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
     for number in 0..rollcall_meta_core::limits::PROVIDED_VALUES_MAX {
         state.apply(put(&number.to_string(), 1, "")).expect("there is room");
     }
@@ -630,6 +630,6 @@ fn commands_from_before_and_after_an_upgrade_are_replayed_under_their_own_limits
     }
     drop(store);
 
-    let (store, reopened) = SettingsStore::open(directory.path()).expect("a valid file");
+    let (store, reopened) = SettingsStore::open(directory.path(), &Default::default()).expect("a valid file");
     assert!(reopened == state && store.is_log_upgraded);
 }

@@ -24,6 +24,9 @@ pub struct BackupArgs {
     /// Succeed even if the node has no Raft leader and may lack recent changes
     #[arg(long)]
     pub allow_stale: bool,
+    /// Do not encrypt the backup, although the node encrypts its data directory
+    #[arg(long)]
+    pub plain: bool,
     /// Accepted for consistency; the output is always JSON
     #[arg(long)]
     pub json: bool,
@@ -38,6 +41,9 @@ pub struct RestoreArgs {
     /// File written by `rollcall backup`, or saved from SOFARegistry's /persistentData/query
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
+    /// File with the key of an encrypted backup [default: a key of the node]
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
     /// List the access keys, other settings and config entries that would change, but change nothing
     #[arg(long)]
     pub dry_run: bool,

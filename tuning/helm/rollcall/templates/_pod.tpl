@@ -77,6 +77,7 @@ spec:
           "ROLLCALL__CLUSTER__META" (include "rollcall.metaNodes" .)
           "ROLLCALL__CLUSTER__ADVERTISE" $host
           "ROLLCALL__CLUSTER__SECRET_FILE" "/etc/rollcall/secrets/cluster-secret"
+          "CREDENTIALS_DIRECTORY" "/etc/rollcall/secrets"
           "ROLLCALL__ADMIN__TOKEN_FILE" "/etc/rollcall/secrets/admin-token"
           "ROLLCALL__ADMIN__HOST_NAMES" (include "rollcall.hostNames" .)
           "ROLLCALL__ACCESS__OPEN" $access.open

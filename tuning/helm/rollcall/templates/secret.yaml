@@ -19,4 +19,12 @@ data:
   {{- range $keys }}
   {{ . }}: {{ get $stored . | default (randAlphaNum 48 | b64enc) | quote }}
   {{- end }}
+  {{- /* Only a new installation gets a key, because its backups cannot be restored without it. */}}
+  {{- $encryption := pick $stored "encryption.key" "previous-encryption.key" }}
+  {{- if not $stored }}
+  {{- $encryption = dict "encryption.key" (randAlphaNum 48 | sha256sum | b64enc) }}
+  {{- end }}
+  {{- range $name, $value := $encryption }}
+  {{ $name }}: {{ $value | quote }}
+  {{- end }}
 {{- end }}

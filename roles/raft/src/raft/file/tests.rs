@@ -22,7 +22,7 @@ impl RaftFile {
     pub(crate) fn open_on(storage: impl StorageBackend, node: u64) -> Result<Self, String> {
         let database = SPEC.open_on(storage, |write| prepare(write, node));
         let file =
-            Self { path: SPEC.file.into(), database: database.map_err(|error| error.to_string())? };
+            Self { path: SPEC.file.into(), cipher: Cipher::default(), database: database.map_err(|error| error.to_string())? };
         let checked = file.check(node).map_err(|fault| fault.to_string());
         checked.map(|()| file)
     }
@@ -63,7 +63,7 @@ fn meta(index: u64) -> RaftSnapshotMeta {
 
 /// A file with a vote, entries, a snapshot and a purged prefix.
 fn filled(directory: &TempDir) -> RaftFile {
-    let file = RaftFile::open(directory.path(), NODE).expect("a new file");
+    let file = RaftFile::open(directory.path(), NODE, &Default::default()).expect("a new file");
     file.save_vote(&Vote::new_committed(3, NODE)).expect("room");
     let entries: Vec<_> = (0..10).map(command).collect();
     file.append(&entries, Some(log_id(7))).expect("room");
@@ -91,7 +91,7 @@ fn everything_is_there_after_a_kill() {
     let copy = self::directory();
     fs::copy(file.path(), copy.path().join(SPEC.file)).expect("room");
 
-    let reopened = RaftFile::open(copy.path(), NODE).expect("sound");
+    let reopened = RaftFile::open(copy.path(), NODE, &Default::default()).expect("sound");
 
     assert_eq!(content(&reopened), content(&file));
     let (_, snapshot) = reopened.snapshot().expect("sound").expect("it was written");
@@ -158,8 +158,8 @@ fn a_file_is_reopened_with_its_content_but_never_created() {
     let (directory, empty) = (directory(), directory());
     drop(filled(&directory));
 
-    let reopened = RaftFile::reopen(directory.path(), NODE).expect("a sound file");
-    let refused = RaftFile::reopen(empty.path(), NODE).expect_err("the vote is lost");
+    let reopened = RaftFile::reopen(directory.path(), NODE, &Default::default()).expect("a sound file");
+    let refused = RaftFile::reopen(empty.path(), NODE, &Default::default()).expect_err("the vote is lost");
 
     assert_eq!(reopened.last(), Ok(Some(log_id(9))));
     assert!(refused.to_string().contains("is missing"), "{refused}");
@@ -172,7 +172,7 @@ fn the_file_of_another_node_is_refused() {
     let directory = directory();
     drop(filled(&directory));
 
-    let refused = RaftFile::open(directory.path(), NODE + 1).expect_err("a copied file");
+    let refused = RaftFile::open(directory.path(), NODE + 1, &Default::default()).expect_err("a copied file");
 
     let text = refused.to_string();
     assert!(text.contains("belongs to node id 0123456789abcdef"), "{text}");
@@ -185,8 +185,8 @@ fn a_node_that_lost_its_file_never_votes_again_with_its_id() {
     let path = filled(&directory).path().to_owned();
     fs::remove_file(&path).expect("it was there");
 
-    let refused = RaftFile::open(directory.path(), NODE).expect_err("it may have voted");
-    let new = RaftFile::open(directory.path(), NODE + 1);
+    let refused = RaftFile::open(directory.path(), NODE, &Default::default()).expect_err("it may have voted");
+    let new = RaftFile::open(directory.path(), NODE + 1, &Default::default());
 
     let text = refused.to_string();
     assert!(text.contains("missing, but this node (id 0123456789abcdef) has voted"), "{text}");
@@ -198,18 +198,18 @@ fn a_node_that_lost_its_file_never_votes_again_with_its_id() {
 #[ignore = "system tier: needs root to mount a file system"]
 fn a_full_disk_refuses_entries_by_name_of_the_file_and_loses_none_that_it_took() {
     let disk = SmallFileSystem::mount();
-    let file = RaftFile::open(disk.path(), NODE).expect("a new file");
+    let file = RaftFile::open(disk.path(), NODE, &Default::default()).expect("a new file");
     file.save_vote(&Vote::new(3, NODE)).expect("room");
     file.append(&[command(0)], None).expect("room");
     disk.fill();
 
     let snapshot = file.save_snapshot(&meta(0), &state_of(&[7; 2 << 20]));
     drop(file);
-    let full = RaftFile::open(disk.path(), NODE).expect("a start on a full disk");
+    let full = RaftFile::open(disk.path(), NODE, &Default::default()).expect("a start on a full disk");
     let stored = (full.vote(), full.last());
     drop(full);
     disk.free();
-    let file = RaftFile::open(disk.path(), NODE).expect("sound");
+    let file = RaftFile::open(disk.path(), NODE, &Default::default()).expect("sound");
     file.append(&[command(1)], None).expect("room");
 
     let text = snapshot.expect_err("no room").to_string();
@@ -253,7 +253,7 @@ fn a_record_that_is_gone_changed_or_moved_is_named_at_the_next_start_and_when_it
 
         let read = file.entries(5..6, usize::MAX);
         drop(file);
-        let refused = RaftFile::open(directory.path(), NODE).expect_err("damaged");
+        let refused = RaftFile::open(directory.path(), NODE, &Default::default()).expect_err("damaged");
 
         if bytes.is_some() {
             let error = read.expect_err("damaged").to_string();
@@ -275,7 +275,7 @@ fn a_snapshot_with_a_changed_or_missing_piece_is_named() {
         overwrite(&file, SNAPSHOT, 1, bytes);
         drop(file);
 
-        let refused = RaftFile::open(directory.path(), NODE).expect_err("damaged");
+        let refused = RaftFile::open(directory.path(), NODE, &Default::default()).expect_err("damaged");
 
         assert!(refused.to_string().contains(text), "{refused}");
     }
@@ -304,7 +304,7 @@ fn a_changed_bit_of_any_record_behind_a_kill_is_refused_and_never_read_as_someth
             let mut damaged = killed.clone();
             damaged[offset + record.len() / 2] ^= 0x10;
             fs::write(&path, &damaged).expect("room");
-            match RaftFile::open(directory.path(), NODE) {
+            match RaftFile::open(directory.path(), NODE, &Default::default()) {
                 Ok(file) => assert_eq!(content(&file), stored, "byte {offset}"),
                 Err(_) => refused += 1,
             }

@@ -4,28 +4,34 @@
 //! deleted first, so one busy entry cannot evict the history of the others.
 
 use redb::{ReadableTable, Table, TableDefinition, WriteTransaction};
-use rollcall_meta_core::config_store::{ConfigVersion, HistoryCursor};
+use rollcall_io::encryption::Cipher;
+use rollcall_meta_core::cluster_settings::purges::Purges;
+use rollcall_meta_core::config_store::{ConfigVersion, HistoryCursor, VersionSummary};
 use rollcall_meta_core::limits;
 use zstd::bulk::Compressor;
 
 use super::{
-    Bytes, EXTENT_KEY, Extent, HistoryRetention, INDEX, SUMMARIES, SummaryRow, VERSIONS, damaged,
-    records_of, row_of,
+    Bytes, EXTENT_KEY, Extent, HistoryRetention, INDEX, SUMMARIES, SummaryRow, VERSIONS,
+    records_of, row_of, summary_row,
 };
 use crate::database::{METADATA, decode, encode};
 
 /// The ids of the surplus versions. In a file that release 0.5.0 has used, it may name deleted ones.
-const SURPLUS: TableDefinition<u64, ()> = TableDefinition::new("config_surplus");
+pub(super) const SURPLUS: TableDefinition<u64, ()> = TableDefinition::new("config_surplus");
 /// redb rounds a record and its headers up to a power of two. One record also suits a slow link.
 const RECORD_BYTES: usize = (32 << 10) - 256;
 
 /// What the history is to be after a write.
 pub(in crate::store) struct HistoryUpdate<'a> {
+    pub(in crate::store) cipher: &'a Cipher,
     /// Its end.
     pub(in crate::store) cursor: Option<HistoryCursor>,
     /// The id up to which the stored versions belong to it, if they are of a history with another number.
     pub(in crate::store) shared: &'a dyn Fn(u64) -> u64,
     pub(in crate::store) retention: HistoryRetention,
+    pub(in crate::store) purges: &'a Purges,
+    /// Whether the stored versions must be compared with the purges.
+    pub(in crate::store) is_purge_due: bool,
 }
 
 /// Adds versions, and deletes what does not belong to the history. Returns whether anything has changed.
@@ -43,8 +49,8 @@ pub(in crate::store) fn write(
         }
     });
     if shared_id.is_none() {
-        write.delete_table(VERSIONS)?;
-        write.delete_table(SUMMARIES)?;
+        write.delete_table(VERSIONS.0)?;
+        write.delete_table(SUMMARIES.0)?;
         write.delete_table(INDEX)?;
         write.delete_table(SURPLUS)?;
     }
@@ -53,17 +59,21 @@ pub(in crate::store) fn write(
     };
     let (expired_id, bytes) = shared_id.and(stored).map_or((0, 0), |it| (it.expired_id, it.bytes));
     let mut tables = HistoryWriter {
+        cipher: update.cipher,
         extent: Extent { history, expired_id, bytes },
         retention: update.retention,
         compressor: Compressor::new(1)?,
-        versions: write.open_table(VERSIONS)?,
-        summaries: write.open_table(SUMMARIES)?,
+        versions: write.open_table(VERSIONS.0)?,
+        summaries: write.open_table(SUMMARIES.0)?,
         index: write.open_table(INDEX)?,
         surplus: write.open_table(SURPLUS)?,
     };
     tables.truncate(shared_id.unwrap_or_default())?;
     for version in versions.into_iter().filter(|it| it.id <= last_id) {
-        tables.insert(&version)?;
+        tables.insert(&version, update.purges.covers(&version.key, version.id))?;
+    }
+    for (key, last_id) in update.purges.iter().filter(|_| update.is_purge_due) {
+        tables.purge(&encode(key), last_id)?;
     }
     tables.prune()?;
     metadata.insert(EXTENT_KEY, &*encode(&tables.extent))?;
@@ -71,6 +81,7 @@ pub(in crate::store) fn write(
 }
 
 struct HistoryWriter<'a> {
+    cipher: &'a Cipher,
     extent: Extent,
     retention: HistoryRetention,
     /// Shared by the versions of one transaction, because it clears its tables at the first use.
@@ -82,31 +93,62 @@ struct HistoryWriter<'a> {
 }
 
 impl HistoryWriter<'_> {
-    fn insert(&mut self, version: &ConfigVersion) -> Result<(), redb::Error> {
+    fn insert(&mut self, version: &ConfigVersion, is_purged: bool) -> Result<(), redb::Error> {
         let id = version.id;
         if self.retention.bytes_max == 0 {
             return Ok(());
         }
         self.remove(id)?;
-        let compressed = self.compressor.compress(&encode(version))?;
-        let (key, summary) = (encode(&version.key), version.summary());
-        let mut bytes =
-            limits::CONFIG_VERSION_OVERHEAD_BYTES + 2 * (key.len() + encode(&summary).len());
+        let (summary, compressed) = match is_purged {
+            true => (version.summary().purged(), Vec::new()),
+            false => (version.summary(), self.compressor.compress(&encode(version))?),
+        };
+        let mut bytes = 0;
         for (number, record) in (0..).zip(compressed.chunks(RECORD_BYTES)) {
-            self.versions.insert((id, number), record)?;
+            let key = (id, number);
+            self.versions.insert(key, &*VERSIONS.seal(self.cipher, &key, record.to_vec()))?;
             bytes += record.len().next_power_of_two();
         }
-        let bytes = bytes as u64;
-        let mut row = encode(&SummaryRow { bytes, summary });
-        row.extend(version.gray_name().as_bytes());
-        if let Some(approval) = version.approval() {
+        let key = encode(&version.key);
+        self.put_summary(&key, summary, bytes)?;
+        self.index.insert((&*key, id), ())?;
+        self.mark_surplus(&key, id)
+    }
+
+    /// Stores the summary of a version whose records take `record_bytes`.
+    fn put_summary(
+        &mut self,
+        key: &[u8],
+        summary: VersionSummary,
+        record_bytes: usize,
+    ) -> Result<(), redb::Error> {
+        let (id, own_bytes) = (summary.id, 2 * (key.len() + encode(&summary).len()));
+        let bytes = (limits::CONFIG_VERSION_OVERHEAD_BYTES + own_bytes + record_bytes) as u64;
+        let summary_row = SummaryRow { bytes, summary };
+        let mut row = encode(&summary_row);
+        row.extend(summary_row.summary.gray_name.as_bytes());
+        if let Some(approval) = &summary_row.summary.approval {
             row.push(super::APPROVAL_SEPARATOR);
             row.extend(encode(approval));
         }
-        self.summaries.insert(id, &*row)?;
-        self.index.insert((&*key, id), ())?;
+        self.summaries.insert(id, &*SUMMARIES.seal(self.cipher, &id, row))?;
         self.extent.bytes += bytes;
-        self.mark_surplus(&key, id)
+        Ok(())
+    }
+
+    /// Deletes the contents of an entry's versions up to an id. Their summaries stay, so the ids have no gaps.
+    fn purge(&mut self, key: &[u8], last_id: u64) -> Result<(), redb::Error> {
+        let indexed = self.index.range((key, 0)..=(key, last_id))?;
+        let ids: Vec<u64> = indexed.map(|it| Ok(it?.0.value().1)).collect::<Result<_, redb::Error>>()?;
+        for id in ids {
+            let row = summary_row(&self.summaries, self.cipher, id)?;
+            if !row.summary.is_purged() {
+                self.versions.retain_in(records_of(id), |_, _| false)?;
+                self.extent.bytes = self.extent.bytes.saturating_sub(row.bytes);
+                self.put_summary(key, row.summary.purged(), 0)?;
+            }
+        }
+        Ok(())
     }
 
     /// Marks the versions of an entry that are not among its latest, after one was added.
@@ -122,7 +164,7 @@ impl HistoryWriter<'_> {
                 }
                 break;
             }
-            let row = row_of(self.summaries.get(id)?.ok_or_else(damaged)?.value())?;
+            let row = summary_row(&self.summaries, self.cipher, id)?;
             bytes += row.bytes;
             // Changes of gray versions must not displace the last change of the ordinary content.
             let is_last_ordinary =
@@ -145,7 +187,7 @@ impl HistoryWriter<'_> {
         let Some(row) = self.summaries.remove(id)? else {
             return Ok(());
         };
-        let row = row_of(row.value())?;
+        let row = row_of(self.cipher, id, row.value())?;
         self.versions.retain_in(records_of(id), |_, _| false)?;
         self.index.remove((&*encode(&row.summary.key), id))?;
         self.extent.bytes = self.extent.bytes.saturating_sub(row.bytes);
@@ -173,10 +215,10 @@ impl HistoryWriter<'_> {
     }
 
     fn next_to_delete(&self) -> Result<Option<u64>, redb::Error> {
-        let Some((_, oldest)) = self.summaries.first()? else {
+        let Some((id, oldest)) = self.summaries.first()? else {
             return Ok(None);
         };
-        let oldest = row_of(oldest.value())?.summary;
+        let oldest = row_of(self.cipher, id.value(), oldest.value())?.summary;
         if oldest.at_ms < self.retention.since_ms {
             return Ok(Some(oldest.id));
         }
