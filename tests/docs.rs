@@ -28,7 +28,7 @@ const TOP_FOLDERS: [&str; 9] =
 /// The directives that are known to exist in systemd 247. Check "Added in version" in its manual before you add one.
 const SYSTEMD_DIRECTIVES: &str = "\
     After AmbientCapabilities CPUAffinity CapabilityBoundingSet DNS Description Documentation Domains DynamicUser \
-    Environment EnvironmentFile ExecReload ExecStart KillMode LimitCORE LimitMEMLOCK LimitNOFILE LoadCredential \
+    Environment EnvironmentFile ExecReload ExecStart KillMode LimitCORE LimitMEMLOCK LimitNOFILE LoadCredential SetCredential \
     LockPersonality MemoryDenyWriteExecute MemoryHigh MemoryMax NoNewPrivileges NotifyAccess OOMScoreAdjust \
     PrivateDevices PrivateTmp PrivateUsers ProtectControlGroups ProtectHome ProtectHostname ProtectKernelLogs \
     ProtectKernelModules ProtectKernelTunables ProtectProc ProtectSystem ReadWritePaths RemoveIPC \

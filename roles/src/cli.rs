@@ -28,3 +28,4 @@ pub mod sofaregistry;
 pub mod status;
 pub(crate) mod table;
 pub mod top;
+pub mod watch;

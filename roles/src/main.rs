@@ -72,6 +72,10 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
         Command::Ready { json, node } => print(open_session(flags, node)?.ready(json)?),
         Command::Top { once, json, admin } => top::show(open(flags, admin)?, once, json),
         Command::History(search) => print(search.run(&open_session(flags, search.node.clone())?)?),
+        Command::Watch(args) => {
+            let nodes = connect::open_all(flags, &args.admin.http, Listener::Meta)?;
+            rollcall::cli::watch::run(Nodes::new(nodes), &args)
+        }
         Command::Instance { subcommand } => {
             let client = connect::open(flags, subcommand.http(), Listener::Session)?;
             print(subcommand.run(&client)?)

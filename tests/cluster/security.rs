@@ -8,5 +8,6 @@ mod ended_credentials;
 mod guards;
 mod members;
 mod proxies;
+mod secrets;
 mod tls;
 mod tls_reloads;

@@ -180,6 +180,9 @@ fn a_rolling_upgrade_and_a_rollback_keep_every_instance_listed() {
     let added = start_provider(10);
 
     for binary in [program::binary(), previous] {
+        for index in (0..nodes.len()).filter(|_| binary == previous) {
+            population.restart(&mut nodes, index, previous_release::prepare_rollback);
+        }
         for index in 0..nodes.len() {
             population.restart(&mut nodes, index, |node| {
                 assert!(node.stop().success());

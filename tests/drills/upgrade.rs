@@ -3,6 +3,7 @@
 //! Raw Bolt, gRPC, Nacos HTTP and `/v1` clients follow twelve changing services from node to node, and must never
 //! receive a lower version. Only an unchanged gRPC list may have an earlier time at the next node.
 
+mod encryption;
 mod stored;
 mod versions;
 
@@ -21,7 +22,13 @@ fn a_rolling_upgrade_and_a_rollback_break_no_application_and_lower_no_version() 
         &[],
         &[
             ("upgrade", |fleet| roll(fleet, program::binary())),
-            ("rollback", |fleet| roll(fleet, previous_release::binary())),
+            ("rollback", |fleet| {
+                for index in 0..fleet.site.nodes.len() {
+                    previous_release::prepare_rollback(&mut fleet.site.nodes[index]);
+                    fleet.site.wait_until_healthy();
+                }
+                roll(fleet, previous_release::binary());
+            }),
         ],
     );
 }

@@ -45,6 +45,7 @@ pub mod recordings;
 pub mod relay;
 pub mod releases;
 pub mod seccomp;
+pub mod secrets;
 pub mod stall;
 pub mod systemd;
 pub mod text;

@@ -43,3 +43,12 @@ fn build() -> PathBuf {
     fs::rename(source.path().join("target/release/rollcall"), &binary).expect("a built server");
     binary
 }
+
+/// Restarts a node so that it accepts the plaintext links of that release. Its next start lacks the
+/// setting, which that release does not know.
+pub fn prepare_rollback(node: &mut crate::Rollcall) {
+    assert!(node.stop().success());
+    node.options.settings.push(("cluster.allow_plaintext", "true".to_owned()));
+    node.restart();
+    node.options.settings.pop();
+}

@@ -78,7 +78,7 @@ fn contains(found: &Json, recorded: &Json) -> bool {
 pub fn assert_has_metadata(node: &Rollcall, recording: &Path) {
     let expected = json(&read(&recording.join("expected.json")));
     let meta = node.addresses.meta;
-    let backup = stdout(&mut rollcall(["backup", "--http", &meta.to_string()]));
+    let backup = stdout(&mut rollcall(["backup", "--plain", "--http", &meta.to_string()]));
     let recorded = read(&recording.join("backup.json"));
     let (found, recorded) = (backup_entries(&backup), backup_entries(&recorded));
     let (lost, added) = (&recorded - &found, &found - &recorded);

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use super::{SERVER, read, rust_sources, tidy};
 
 const PAGE: &str = "docs/reference/log-targets.md";
-const MACROS: [&str; 5] = ["trace", "debug", "info", "warn", "error"];
+/// The last is the call inside `audit!`.
+const MACROS: [&str; 6] = ["trace", "debug", "info", "warn", "error", "$level"];
 
 #[test]
 fn every_log_call_names_a_documented_target() {

@@ -83,11 +83,30 @@ pub struct Refusal {
     pub kind: RefusalKind,
     /// The text for the client and the log.
     pub message: String,
+    /// Set if the caller lacks a permission. Only the audit log gets it.
+    #[serde(skip)]
+    pub denial: Option<Box<Denial>>,
+}
+
+/// Who was denied what.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Denial {
+    /// Empty without a valid credential.
+    pub user: String,
+    pub object: String,
 }
 
 impl Refusal {
     pub fn new(kind: RefusalKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into() }
+        Self { kind, message: message.into(), denial: None }
+    }
+
+    /// Names the user and the object if this is a denial that has none yet.
+    pub fn of(mut self, user: &str, object: &dyn std::fmt::Display) -> Self {
+        if self.kind == RefusalKind::Denied && self.denial.is_none() {
+            self.denial = Some(Box::new(Denial { user: user.into(), object: object.to_string() }));
+        }
+        self
     }
 
     /// The refusal of a credential whose address must wait.

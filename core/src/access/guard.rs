@@ -348,9 +348,9 @@ impl Guard {
         if self.allows_caller(caller, permission, service) {
             Ok(Grant::new(caller, permission, service, false))
         } else if caller.is_operator && caller.principal.is_none() {
-            Err(admin_token_denied())
+            Err(admin_token_denied().of("", service))
         } else {
-            Err(denied(caller))
+            Err(denied(caller).of(caller.user(), service))
         }
     }
 
@@ -378,7 +378,9 @@ impl Guard {
         let anonymous = self.keys.find(ANONYMOUS);
         let is_public = anonymous.is_some_and(|it| it.publish.len() + it.subscribe.len() > 0);
         let is_allowed = self.is_open() || caller.is_operator || has_key || is_public;
-        is_allowed.then_some(()).ok_or_else(|| denied(caller))
+        is_allowed
+            .then_some(())
+            .ok_or_else(|| denied(caller).of(caller.user(), &"the list of services"))
     }
 
     /// Whether a listing shows this service to the caller.
@@ -492,7 +494,7 @@ fn config_denied(grant: &ConfigGrant, permission: Permission, what: &dyn Display
     let message = format!(
         "permission denied for {name} to {verb} config {what}; grant access with `rollcall access add-key --{verb}-config`"
     );
-    Refusal::new(RefusalKind::Denied, message)
+    Refusal::new(RefusalKind::Denied, message).of(name, what)
 }
 
 fn denied(caller: &Caller) -> Refusal {

@@ -113,6 +113,11 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// The name of its key or certificate. Empty without one.
+    pub fn user(&self) -> &str {
+        self.principal.as_ref().map_or("", |it| &it.name)
+    }
+
     /// A caller that is no operator.
     pub fn new(principal: Option<Principal>, peer: SocketAddr, protocol: Protocol) -> Self {
         Self { principal, login: None, is_operator: false, peer, protocol }

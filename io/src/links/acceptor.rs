@@ -2,7 +2,6 @@
 //! executor for its purpose.
 
 use std::cell::RefCell;
-use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;

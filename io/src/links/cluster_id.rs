@@ -9,10 +9,10 @@ use std::net::SocketAddr;
 
 use rollcall_cluster::link::{HandshakeError, LinkRefusal, LinkRefusalReason, NodeIdentity};
 
-use super::security::LinkSecurity;
 use super::acceptor::identity_handshake;
 use super::dial::{DialError, connect, resolve};
 use super::local::LinkEndpoint;
+use super::security::LinkSecurity;
 
 /// The cluster ids at the two ends of a link, as far as the link knows them.
 pub(super) struct ClusterIds {

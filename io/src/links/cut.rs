@@ -174,7 +174,8 @@ impl PathProbe {
     async fn try_relay(&self, relay: &LinkInfo) -> Option<()> {
         let (local, target) = (&*self.local, self.target());
         let socket = relay::request_relay(local, relay, &target).await?.socket;
-        let handshake = dial_handshake(local, &socket, target, LinkPurpose::RELAY, self.link.security);
+        let handshake =
+            dial_handshake(local, &socket, target, LinkPurpose::RELAY, self.link.security);
         let (peer, _) = handshake.await.ok()?;
         if self.is_suspected() {
             let relay = relay.hello.identity.name.clone();

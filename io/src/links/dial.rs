@@ -20,11 +20,11 @@ use rollcall_cluster::link::{
 use rollcall_protocol::model::names::NodeId;
 use rollcall_protocol::support::backoff::Backoff;
 
-use super::security::LinkSecurity;
 use super::acceptor::{dial_handshake, identity_handshake};
 use super::errors::{HandshakeFailure, LinkEnd};
 use super::link::NodeLink;
 use super::local::LinkEndpoint;
+use super::security::LinkSecurity;
 use super::table::{Direction, LinkInfo};
 use super::{Links, cluster_id, relay};
 use crate::clock::Clock;
@@ -381,8 +381,7 @@ impl Dialer {
     async fn handshake(&self, links: &Links, route: PeerRoute) -> Result<Rc<NodeLink>, DialError> {
         let local = &links.0.local;
         let (target, purpose) = (self.target.clone(), links.0.purpose);
-        let outcome =
-            dial_handshake(local, &route.socket, target, purpose, self.security(local));
+        let outcome = dial_handshake(local, &route.socket, target, purpose, self.security(local));
         let outcome = rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, outcome).await;
         let why = match outcome.unwrap_or(Err(HandshakeFailure::TimedOut)) {
             Ok((peer, unread)) => {

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use rollcall_cluster::limits;
-use rollcall_cluster::link::{HandshakeError, LinkFrameError, LinkRefusal, LinkRefusalReason, TlsMismatch};
+use rollcall_cluster::link::{
+    HandshakeError, LinkFrameError, LinkRefusal, LinkRefusalReason, TlsMismatch,
+};
 use rollcall_cluster::send_queue::Overload;
 
 use crate::tls::Distrust;

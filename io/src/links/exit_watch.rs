@@ -17,10 +17,10 @@ use rollcall_cluster::limits;
 use rollcall_cluster::link::{DialTarget, LinkPurpose};
 use rollcall_protocol::model::names::NodeId;
 
-use super::security::LinkSecurity;
 use super::acceptor::dial_handshake;
 use super::dial::{DialError, connect, identify, peer_addresses};
 use super::local::LinkEndpoint;
+use super::security::LinkSecurity;
 use super::table::LinkInfo;
 use crate::clock::Clock;
 use crate::executor::rt;

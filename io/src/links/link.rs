@@ -15,13 +15,13 @@ use rollcall_cluster::link::{
 };
 use rollcall_cluster::peer_message::{PeerDecoder, PeerEncoder};
 
-use super::security::LinkSecurity;
 use super::cluster_id::ClusterIds;
 use super::dial::PeerRoute;
 use super::errors::{LinkEnd, LinkRequestError, SendError, StreamError};
 use super::inbox::AcceptedLink;
 use super::liveness::Liveness;
 use super::local::LinkEndpoint;
+use super::security::LinkSecurity;
 use super::table::{Direction, LinkInfo, LinkRejected, LinkTableEntry};
 use super::{LinkService, LinksState};
 use crate::clock::Clock;

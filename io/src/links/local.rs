@@ -165,13 +165,20 @@ impl LinkEndpoint {
         lock(&self.inboxes).contains_key(&purpose)
     }
 
-    pub(super) fn dial(&self, hello: Hello, security: LinkSecurity, out: &mut Vec<u8>) -> Handshake {
-        Handshake::dial(hello, self.secret.clone(), random_bytes(), out).over(self.security.plaintext(security))
+    pub(super) fn dial(
+        &self,
+        hello: Hello,
+        security: LinkSecurity,
+        out: &mut Vec<u8>,
+    ) -> Handshake {
+        Handshake::dial(hello, self.secret.clone(), random_bytes(), out)
+            .over(self.security.plaintext(security))
     }
 
     pub(super) fn answer(&self, security: LinkSecurity) -> Handshake {
         let hello = self.hello(DialTarget::Address("".into()), LinkPurpose::default());
-        Handshake::accept(hello, self.secret.clone(), random_bytes()).over(self.security.plaintext(security))
+        Handshake::accept(hello, self.secret.clone(), random_bytes())
+            .over(self.security.plaintext(security))
     }
 
     pub(super) fn hello(&self, target: DialTarget, purpose: LinkPurpose) -> Hello {

@@ -18,11 +18,11 @@ use rollcall_cluster::link::{
     DialTarget, LinkFrame, LinkFrameKind, LinkNotice, LinkPurpose, Peer, decode,
 };
 
-use super::security::LinkSecurity;
 use super::acceptor::dial_handshake;
 use super::cut;
 use super::dial::{PeerRoute, connect_to_any};
 use super::local::LinkEndpoint;
+use super::security::LinkSecurity;
 use super::table::{Direction, LinkInfo};
 use crate::executor::rt;
 use crate::host::random;

@@ -362,7 +362,7 @@ fn a_wrong_secret_and_garbage_are_counted_and_other_links_stay() {
                 && other.refused(LinkRefusalReason::Protocol) == 2
         })
         .await;
-        until(|| intruder.local.link_table().counts().refused_by_peer["secret"] >= 1).await;
+        until(|| intruder.refused(LinkRefusalReason::Secret) >= 1).await;
         let links = one.local.link_table().links();
         assert_eq!((links.len(), links[0].address), (1, since));
         assert!(intruder.links.nodes().is_empty());
@@ -425,12 +425,14 @@ fn a_node_that_finds_itself_dials_again_and_a_purpose_that_nobody_serves_is_refu
     });
 }
 
-/// Completes a handshake as node 3, and then neither reads nor writes.
+/// Completes a handshake as node 3 of the previous release, without TLS, and then neither reads nor writes.
 fn deaf(address: SocketAddr) -> TcpStream {
     let mut socket = TcpStream::connect(address).expect("it listens");
     let mut out = Vec::new();
+    let mut identity = identity(3, "10.0.0.3:9614".parse().expect("an address"));
+    identity.protocols.highest = ProtocolRange::SECRET_TLS - 1;
     let hello = Hello {
-        identity: identity(3, "10.0.0.3:9614".parse().expect("an address")),
+        identity,
         target: DialTarget::Address("".into()),
         purpose: LinkPurpose::RAFT,
         highest_stamp: 0,

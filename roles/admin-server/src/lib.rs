@@ -236,7 +236,9 @@ impl AdminServer {
             params,
             warnings: Rc::clone(&self.warnings),
             request,
+            is_dry_run: Cell::default(),
         };
+        let user = grant.user().to_owned();
         let audited = route.policy.is_change.then(|| {
             auth::audit::AuditEntry::new(role, route.policy, grant, &call.request, &call.params)
         });
@@ -254,10 +256,13 @@ impl AdminServer {
                 .await
         };
         if let Some(entry) = audited {
-            entry.finish(&outcome, self.node.wall_ms());
+            entry.finish(&outcome, call.is_dry_run.get(), self.node.wall_ms());
         } else if let Err(error @ ApiError::Forbidden { .. }) = &outcome {
             let HttpRequest { head, peer, .. } = &call.request;
-            self.audit.log_rejection(role, head, *peer, error, || None);
+            self.audit.log_rejection(role, head, *peer, error, || Some(user.clone()));
+        }
+        if outcome.is_ok() {
+            auth::audit::log_disclosures(&call.request, &call.configs, &user);
         }
         if let Err(error) = &outcome {
             self.refuse(Protocol::Admin, call.request.peer, error);
@@ -317,7 +322,9 @@ impl AdminServer {
         let is_for_clients = head.uri.path().starts_with("/v1/");
         let protocol = if is_for_clients { Protocol::V1 } else { Protocol::Admin };
         self.audit.log_rejection(role, head, peer, error, || {
-            let name = user_header::refused_name(&self.access, head, error)?;
+            let Some(name) = user_header::refused_name(&self.access, head, error) else {
+                return self.denied_user(head, peer, error);
+            };
             public_names::admit(&self.access, &self.node.meta(), &name);
             Some(name)
         });

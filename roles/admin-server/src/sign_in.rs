@@ -10,8 +10,9 @@ use rollcall_admin::auth::form_origin::FormOrigin;
 use rollcall_admin::auth::login::Login;
 use rollcall_admin::auth::route_policy::RoutePolicy;
 use rollcall_admin::auth::tickets::{Account, SignIn, Ticket, Tickets, check_form, with_bearer};
-use rollcall_admin::auth::{access, user_header};
+use rollcall_admin::auth::{access, audit, user_header};
 use rollcall_admin::operations::settings;
+use rollcall_base::audit::{Event, Outcome};
 use rollcall_base::config::MaskedString;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
@@ -46,6 +47,23 @@ impl AdminServer {
         Some(self.signed_in(&request.head, request.peer).ok()??.account)
     }
 
+    /// Who has sent a request that lacks a permission. Any other refusal has no authenticated user.
+    pub(super) fn denied_user(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+        error: &ApiError,
+    ) -> Option<String> {
+        matches!(error, ApiError::Forbidden { .. }).then_some(())?;
+        let signed_in = self.signed_in(head, peer).ok()?;
+        self.user_of(signed_in.as_ref().map_or(head, |it| &it.head), peer)
+    }
+
+    fn user_of(&self, head: &RequestHead, peer: SocketAddr) -> Option<String> {
+        let grant = access::check(&self.access, RoutePolicy::VITAL, head, peer, &self.node.meta());
+        Some(grant.ok()?.user().to_owned())
+    }
+
     /// The response to a rejected request for the console.
     pub(super) fn console_rejection(
         &self,
@@ -71,6 +89,7 @@ impl AdminServer {
             menu: menu(call),
             is_signed_in: call.account.is_some(),
             may_operate: call.admin_role >= AdminRole::Operate,
+            may_administer: call.admin_role == AdminRole::Administer,
             can_sign_in: self.access.token.is_some() || AccessKey::any_exists(&self.node.meta()),
         };
         let address = call.request.head.uri.path_and_query();
@@ -103,7 +122,15 @@ impl AdminServer {
         let (head, peer) = (&call.request.head, call.request.peer);
         let origin = FormOrigin::of(head, &self.access)?;
         let form = Params::from_form(&head.headers, &call.request.body)?;
+        let log = |user: &str, outcome| {
+            let line = audit::line(Event::SignIn, user, peer, head.uri.path(), &"console", outcome);
+            line.log_once(self.node.wall_ms());
+        };
         let retry = |error| {
+            // What was typed as a name may be a password.
+            let name = form.raw("username").map(str::trim);
+            let user = name.filter(|it| AccessKey::find(&self.node.meta(), it).is_some());
+            log(user.unwrap_or_default(), Outcome::Refused);
             self.on_rejected(call.port, head, peer, &error);
             let context = PageContext { params: &form, ..self.page_context(call) };
             Ok(console::sign_in_again(&context, &error))
@@ -120,6 +147,8 @@ impl AdminServer {
         if let Err(error) = self.check_may_view(call, secret) {
             return retry(error);
         }
+        let user = with_bearer(head, secret).and_then(|head| self.user_of(&head, peer));
+        log(&user.unwrap_or_default(), Outcome::Allowed);
         let mut response = console::redirect(form.value("next").unwrap_or_default());
         response.headers_mut().insert(SET_COOKIE, cookie);
         Ok(response)

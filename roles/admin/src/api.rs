@@ -34,6 +34,7 @@ pub mod time_scale;
 mod voter_list;
 pub mod voters;
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use hyper::HeaderMap;
@@ -77,6 +78,8 @@ pub struct ApiCall {
     pub member: Option<Member>,
     pub params: Params,
     pub warnings: Rc<DiscoveryWarnings>,
+    /// Set by [`Self::take_dry_run`].
+    pub is_dry_run: Cell<bool>,
 }
 
 impl ApiCall {
@@ -85,6 +88,12 @@ impl ApiCall {
         let free = if self.configs.lists_all { AdminRole::Read } else { AdminRole::Nothing };
         self.admin_role.max(free) >= page.required_role
             || self.member.as_ref().is_some_and(|it| page.members.admits(it))
+    }
+
+    /// The parameter `dryRun`. The audit log believes it only if the handler has asked for it here.
+    fn take_dry_run(&self) -> Result<bool, ApiError> {
+        self.is_dry_run.set(self.params.boolean("dryRun")?.unwrap_or_default());
+        Ok(self.is_dry_run.get())
     }
 
     fn headers(&self) -> &HeaderMap {

@@ -5,6 +5,7 @@
 //!
 //! Errors and audit details reach the log, so they never repeat an entry's content.
 
+pub mod changes;
 pub mod clients;
 pub mod content;
 pub mod diff;
@@ -15,6 +16,7 @@ pub mod gray;
 pub mod import;
 mod listed;
 pub(crate) mod namespace_reuse;
+pub mod purge;
 pub mod record;
 pub mod removal;
 pub mod rollback;
@@ -69,7 +71,7 @@ pub trait ConfigNode: AdminNode {
 }
 
 /// Like [`ScopedConfigs::key_in`], but an alias of the default namespace stays as it is.
-fn literal_key_in(params: &Params) -> Result<ConfigKey, ApiError> {
+pub(crate) fn literal_key_in(params: &Params) -> Result<ConfigKey, ApiError> {
     // `null` is a valid name, so these are not read with `Params::value`.
     let part = |name| params.raw(name).unwrap_or_default().trim();
     if part("dataId").is_empty() {

@@ -182,7 +182,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         refused_settings: 0,
         sofa_format: rollcall_base::config::SofaFormat::V5,
         trust: None,
-            keys: Default::default(),
+        keys: Default::default(),
         configs: Default::default(),
     };
     FakeNode {

@@ -279,6 +279,7 @@ mod tests {
             refused_settings: 0,
             sofa_format: rollcall_base::config::SofaFormat::V5,
             trust: None,
+            keys: Default::default(),
             configs: Default::default(),
         }
     }

@@ -7,6 +7,7 @@
 
 pub mod admin_api;
 pub mod admin_client;
+pub mod audit;
 pub mod auth;
 pub mod centers;
 pub mod config;

@@ -4,6 +4,7 @@ mod batch;
 mod comparison;
 pub mod copy;
 pub mod deletion;
+mod disclosure;
 pub mod draft_page;
 pub mod drafts;
 pub mod editor;
@@ -14,25 +15,29 @@ pub mod import;
 pub mod listeners;
 pub mod namespace_list;
 pub mod proposal;
+pub mod purge;
 mod textarea;
 pub mod versions;
 mod viewer;
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use hyper::StatusCode;
 use maud::{Markup, Render, html};
 use rollcall_admin::api::ApiCall;
-use rollcall_admin::config_store::search::{ConfigSearch, Excerpt, FoundConfigs};
+use rollcall_admin::config_store::search::{ConfigSearch, FoundConfigs};
 use rollcall_admin::config_store::versions::key_in;
 use rollcall_admin::config_store::{ListedEntry, ScopedConfigs};
 use rollcall_admin::operations::config_checks::background;
+use rollcall_base::config_store::secrets::MASK;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, DEFAULT_NAMESPACE};
 
+use self::disclosure::Disclosure;
 use self::form::AS_DRAFT;
 use self::viewer::content;
 use super::namespaces::Namespace;
@@ -134,13 +139,17 @@ fn table(context: &PageContext<'_>, found: &FoundConfigs) -> Markup {
     let keys = || found.entries.iter().map(|it| it.key());
     let copies = keys().any(|key| may_copy(context, key));
     let deletes = keys().any(|key| context.configs.may_write(key));
-    html! { form.selection method="post" action=(paths::CONFIGS_COPY_PREVIEW) {
+    let excerpts = BTreeMap::from_iter(found.excerpts.iter().map(|(key, it)| {
+        (key, (it.gray_name.as_str(), it.parts(Disclosure::of(context, key).is_masked())))
+    }));
+    let has_masks = excerpts.values().flat_map(|(_, parts)| parts).any(|it| it.contains(MASK));
+    html! { (Disclosure::without_record(context).notice(has_masks)) form.selection method="post" action=(paths::CONFIGS_COPY_PREVIEW) {
         div.wide { table {
             thead { tr {
                 th scope="col" { (text("common.name")) } th scope="col" { (text("common.entries_group")) } th scope="col" { (text("common.namespace")) } th scope="col" { (text("common.type")) }
                 th.number scope="col" { (text("common.size")) } th scope="col" { (text("entries.last_change")) }
             } }
-            tbody { @for entry in &found.entries { (row(context, entry, found.excerpts.get(entry.key()))) } }
+            tbody { @for entry in &found.entries { (row(context, entry, excerpts.get(entry.key()))) } }
         } }
         @if copies || deletes { p.buttons {
             label.check hidden { input #all type="checkbox"; (text("entries.select_all")) }
@@ -154,7 +163,11 @@ fn may_copy(context: &PageContext<'_>, key: &ConfigKey) -> bool {
     context.configs.may_read(key) && context.configs.has_any(Permission::WriteConfig)
 }
 
-fn row(context: &PageContext<'_>, entry: &ListedEntry, excerpt: Option<&Excerpt>) -> Markup {
+fn row(
+    context: &PageContext<'_>,
+    entry: &ListedEntry,
+    excerpt: Option<&(&str, [String; 3])>,
+) -> Markup {
     let key = entry.key();
     html! { tr {
         th scope="row" {
@@ -162,7 +175,7 @@ fn row(context: &PageContext<'_>, entry: &ListedEntry, excerpt: Option<&Excerpt>
             a href=(entry_link(paths::CONFIG, key)) { (key.data_id()) }
             @for version in context.configs.gray_versions(key) { " " (gray::badge(&gray::description(version.gray()))) }
             @if entry.gray().is_some() { " " span.soft { (text("entries.no_ordinary")) } }
-            @if let Some(it) = excerpt { div.excerpt { (gray::badge(&it.gray_name)) " " code { (it.before) mark { (it.matched) } (it.after) } } } }
+            @if let Some((gray_name, [before, matched, after])) = excerpt { div.excerpt { (gray::badge(gray_name)) " " code { (before) mark { (matched) } (after) } } } }
         td { (key.group()) }
         td { (Namespace::OfConfig.show(context, key.namespace())) }
         td { (entry.attributes().kind.as_str()) }
@@ -224,7 +237,7 @@ pub async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         (drafts.unwrap_or_default())
         @if let Some(gray) = gray { (gray) h2 { (text("entry.ordinary_content")) } } @else if has_drafts { h2 { (text("entry.content")) } }
         @if let Some(entry) = entry.readable() {
-            (content(entry, false))
+            (content(context, entry, false))
             @if !may_propose { (permission_notice(context, Permission::WriteConfig)) }
         } @else { (permission_notice(context, Permission::ReadConfig)) }
         (versions.unwrap_or_default())

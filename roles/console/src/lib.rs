@@ -196,6 +196,7 @@ pub struct ConsoleUser {
     pub menu: Menu,
     /// Whether the user may make changes in the console.
     pub may_operate: bool,
+    pub may_administer: bool,
     /// Whether a token or an access key exists.
     pub can_sign_in: bool,
 }

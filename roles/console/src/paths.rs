@@ -32,6 +32,7 @@ pub const CONFIG_HISTORY: &str = "/console/config/history";
 pub const CONFIG_VERSION: &str = "/console/config/version";
 /// The page that confirms a rollback. A POST performs it.
 pub const CONFIG_ROLLBACK: &str = "/console/config/rollback";
+pub const CONFIG_PURGE: &str = "/console/config/purge";
 pub const CONFIG_LISTENERS: &str = "/console/config/listeners";
 pub const CONFIG_GRAY: &str = "/console/config/gray";
 pub const CONFIG_GRAY_WIDEN: &str = "/console/config/gray/widen";

@@ -89,7 +89,8 @@ impl ImportTarget {
     /// All stored values.
     pub(super) fn values(&self) -> Fallible<BTreeMap<DataInfoId, String>> {
         self.request(limits::IMPORT_LONG_TIMEOUT, |node| {
-            let backup: Value = node.request_json("GET", "/api/operators?configs=false&plain=true", "")?;
+            let backup: Value =
+                node.request_json("GET", "/api/operators?configs=false&plain=true", "")?;
             let StoredValueList { values } =
                 decode(&backup).map_err(|_| node.unexpected("missing field `values`"))?;
             Ok(values.into_iter().map(|it| (it.id(), it.data)).collect())

@@ -33,7 +33,8 @@ impl CheckedDirectory {
         if key.is_some() && !marker.exists() {
             replace(&marker, b"").map_err(StartError::unavailable)?;
         }
-        let is_converted = databases.convert(directory, keyring).map_err(StartError::unavailable)?;
+        let is_converted =
+            databases.convert(directory, keyring).map_err(StartError::unavailable)?;
         keys::convert_root_file(directory, keyring).map_err(StartError::unavailable)?;
         match key {
             Some(id) => {

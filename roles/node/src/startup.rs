@@ -13,6 +13,7 @@ use rollcall_io::executor::mesh::{self, Mesh};
 use rollcall_io::executor::{self, CoreAssignment, RunningCore, WakeHandle, signal};
 use rollcall_io::file::DataDirectory;
 use rollcall_io::http::HttpListener;
+use rollcall_meta_core::MetaState;
 use rollcall_meta_core::cluster::ClusterId;
 
 use crate::core_plan::{CorePlan, assign_cores};
@@ -56,8 +57,7 @@ pub(crate) fn start_and_serve(
     let (bolt, nacos, addresses) = (ports.bolt[0], ports.nacos(), listening_addresses(&ports));
     let join = |listeners| prepare_cluster(&config, directory.path(), &mut plan, listeners, bolt);
     let mut cluster = ports.links.map(join).transpose()?;
-    cluster.iter().for_each(|cluster| cluster.restore_link_policy(&admin_state));
-    let raft = start_raft(cluster.as_mut())?;
+    let raft = start_raft(cluster.as_mut(), &admin_state)?;
     plan.history = history::start(&config, &plan)?;
     let started = start_cores(&plan, assignments, ports.clients, meshes, &mut signals)?;
     let Some((mut cores, gates)) = started else {
@@ -106,7 +106,11 @@ fn check_directory(config: &Config, directory: &DataDirectory) -> Result<bool, S
     Ok(settings_lost)
 }
 
-fn start_raft(cluster: Option<&mut ClusterSetup>) -> Result<Option<RunningCore>, StartError> {
+fn start_raft(
+    cluster: Option<&mut ClusterSetup>,
+    saved: &MetaState,
+) -> Result<Option<RunningCore>, StartError> {
+    cluster.iter().for_each(|cluster| cluster.restore_link_policy(saved));
     cluster.map_or(Ok(None), ClusterSetup::start_raft).map_err(StartError::Unavailable)
 }
 

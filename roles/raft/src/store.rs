@@ -19,8 +19,8 @@ use rollcall_meta_core::config_store::{ConfigStore, ConfigVersion, EntryLayout, 
 use rollcall_meta_core::{MetaCommand, MetaState, UnfilteredConfigs};
 
 use crate::database::{
-    DatabaseSpec, METADATA, OpenError, OpenedDatabase, SECRET_METADATA, STATE_KEY, SecretTable, begin_write, decode, encode, read_metadata,
-    set_format,
+    DatabaseSpec, METADATA, OpenError, OpenedDatabase, SECRET_METADATA, STATE_KEY, SecretTable,
+    begin_write, decode, encode, read_metadata, set_format,
 };
 use failure::WriteFailure;
 use history::HistoryUpdate;
@@ -275,7 +275,8 @@ impl SettingsStore {
     }
 
     fn load(&mut self, database: &Database, format: u32) -> Result<MetaState, OpenError> {
-        let stored = read(database, &self.cipher).map_err(|error| SPEC.classify_error(&self.path, error))?;
+        let stored =
+            read(database, &self.cipher).map_err(|error| SPEC.classify_error(&self.path, error))?;
         let damaged = |what: &str| SPEC.damaged(&self.path, what);
         let mut state = match &stored.state {
             Some(bytes) => decode_state(format, bytes)
@@ -315,7 +316,9 @@ impl SettingsStore {
         set_format(write, SPEC.format_for(state.file_format()))?;
         self.follow_purges(state);
         if let Some(retention) = self.retention
-            && (self.is_purge_due || !versions.is_empty() || stored.cursor() != state.configs().cursor())
+            && (self.is_purge_due
+                || !versions.is_empty()
+                || stored.cursor() != state.configs().cursor())
         {
             let (cursor, shared) = (state.configs().cursor(), &|it| state.shared_history(it));
             history::write(write, self.history_update(cursor, shared, retention), versions)?;

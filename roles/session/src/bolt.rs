@@ -9,11 +9,13 @@ mod trace;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_base::auth::node_guard::audit_denial;
 use rollcall_base::log::change_trace::ChangeTracer;
 use rollcall_cluster::admission::{RequestSource, WorkClass};
 use rollcall_cluster::stats::Stats;
 use rollcall_core::access::Protocol;
 use rollcall_core::engine::{ClientEffect, Engine};
+use rollcall_core::session::refusal::RefusalReason;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ReplyTo;
 use rollcall_core::session::{Event, RefusedRegistration};
@@ -26,6 +28,7 @@ use rollcall_protocol::bolt::{
 };
 use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_protocol::model::names::{ConnectId, Interner, Name};
+use rollcall_protocol::refusal::Denial;
 use rollcall_protocol::refusal::RefusalKind;
 use rollcall_protocol::sofa::{
     self, Acknowledgement, Glance, MessageError, register_response, server_exception,
@@ -362,6 +365,12 @@ impl ClientHandler {
         let RefusedRegistration { refusal, service, app, .. } = refused;
         if !connect_id.is_virtual() {
             self.count_refusal(refusal.kind());
+            if let (RefusalReason::PermissionDenied(user), Some(address)) =
+                (refusal, self.peer_ip(connect_id))
+            {
+                let denial = Denial { user: user.to_string(), object: service.to_string() };
+                audit_denial(Protocol::Bolt, address, &denial);
+            }
         }
         if let Some(peer) = self.engine.session().peer(connect_id)
             && let Some(suppressed) = self.should_log(peer.ip(), app, refusal.label())

@@ -9,9 +9,11 @@ mod history;
 mod listeners;
 
 use std::cell::{Cell, Ref, RefCell};
+use std::fmt::Display;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_base::audit::{AuditLine, Event, Outcome};
 use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::config_store::transfer::no_memory;
 use rollcall_base::messages::ClientConfigWrite;
@@ -118,6 +120,15 @@ impl Drop for ReservedBytes<'_> {
     }
 }
 
+fn audit_line<'a>(event: Event, caller: &'a Caller, object: &'a dyn Display) -> AuditLine<'a> {
+    let (address, protocol) = (Some(caller.peer.ip()), caller.protocol.as_str());
+    AuditLine { event, user: caller.user(), address, protocol, object, outcome: Outcome::Allowed }
+}
+
+fn audit_read(caller: &Caller, key: &ConfigKey) {
+    audit_line(Event::Read, caller, key).log_once(key);
+}
+
 impl ClientConfigs {
     pub(crate) fn new(
         feed: Arc<ConfigStoreFeed>,
@@ -201,26 +212,28 @@ impl ClientConfigs {
     /// Returns the gray version with this name. An empty name means the ordinary version.
     pub(crate) fn find_config(
         &self,
-        grant: &ConfigGrant,
+        caller: &Caller,
         name: &ConfigName,
         gray_name: &str,
     ) -> Result<Option<Arc<ConfigEntry>>, Refusal> {
         let store = self.current();
-        let key = self.readable_key(&store, grant, name)?;
-        Ok(store.read(|it| it.find((&key, gray_name)).cloned())?)
+        let key = self.readable_key(&store, &self.config_grant(caller), name)?;
+        let found = store.read(|it| it.find((&key, gray_name)).cloned())?;
+        Ok(found.inspect(|_| audit_read(caller, &key)))
     }
 
     /// Returns a client's version of an entry, for a read with this tag.
     pub(crate) fn read_config(
         &self,
-        grant: &ConfigGrant,
+        (caller, grant): (&Caller, &ConfigGrant),
         name: &ConfigName,
         client: &GrayClient,
         tag: &str,
     ) -> Result<Option<ChosenVersion>, Refusal> {
         let store = self.current();
         let key = self.readable_key(&store, grant, name)?;
-        Ok(store.read(|it| ChosenVersion::of(it, &key, client, tag))?)
+        let found = store.read(|it| ChosenVersion::of(it, &key, client, tag))?;
+        Ok(found.inspect(|_| audit_read(caller, &key)))
     }
 
     /// Until the first entry is stored, a read needs no permission: Dubbo and Spring ask for entries
@@ -281,6 +294,7 @@ impl ClientConfigs {
         let memory = self.reserve(TransferKind::Response, found.entries.len() * KEY_BYTES).await?;
         let mut keys = Vec::with_capacity(found.entries.len());
         for slice in found.entries.chunks(limits::CONFIG_SEARCH_SLICE_BYTES / KEY_BYTES) {
+            slice.iter().for_each(|it| audit_read(caller, it.key()));
             keys.extend(slice.iter().map(|it| it.key().clone()));
             rt::yield_now().await;
         }

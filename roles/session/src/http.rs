@@ -69,7 +69,7 @@ const UNMATCHED_CREDENTIALS: &str = "permission denied for anonymous; the creden
 pub(super) struct V1Call {
     route: V1Route,
     query: V1Query,
-    caller: Caller,
+    pub(crate) caller: Caller,
     unused_credential: Option<UnusedCredential>,
 }
 

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, LOCATION};
 use hyper::{Method, StatusCode};
 use rollcall_base::admin_client::port_hint::PortHint;
+use rollcall_base::auth::node_guard::audit_denial;
 use rollcall_base::config::redaction::redact_url;
 use rollcall_base::http::browser::{is_from_browser, may_be_from_page};
 use rollcall_base::http::{is_v1_path, powershell, reply};
@@ -27,6 +28,7 @@ use rollcall_io::http::{
 };
 use rollcall_protocol::http::ParameterError;
 use rollcall_protocol::nacos::{ContextPath, Form, context_path};
+use rollcall_protocol::refusal::Denial;
 use rollcall_protocol::support::transfer_memory::TransferMemory;
 
 use super::admission::await_turn;
@@ -330,6 +332,13 @@ impl HttpService for HttpPort {
                 Ok(Box::pin(start_page::respond(&self.shared, &request, self.admin_port)).await)
             }
         };
+        if let (Destination::V1(call), Err(HttpError(StatusCode::FORBIDDEN, _))) =
+            (&destination, &result)
+        {
+            let (user, object) =
+                (call.caller.user().to_owned(), request.head.uri.path().to_owned());
+            audit_denial(Protocol::V1, request.peer.ip(), &Denial { user, object });
+        }
         let mut response = result.unwrap_or_else(|it| self.refuse(&request.head, request.peer, it));
         if let Destination::V1(call) = &destination {
             call.warn_of_ignored(&request.head.method, &mut response);

@@ -22,6 +22,7 @@ pub mod manual;
 mod period;
 mod services;
 mod topics;
+mod watch;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -52,6 +53,7 @@ pub use import_nacos::ImportNacosArgs;
 pub use instance::{InstanceArgs, InstanceCommand, OverrideArgs};
 pub use period::PeriodEnd;
 pub use services::{ScopeArgs, ServiceListArgs, ServiceName};
+pub use watch::{WatchArgs, WatchSubject};
 
 /// The parsed command line.
 #[derive(Debug, Parser)]
@@ -164,6 +166,8 @@ pub enum Command {
     },
     /// Show when instances joined or left a list, and why
     History(HistoryArgs),
+    /// Follow config changes, waiting drafts, or services that lose their last instance
+    Watch(WatchArgs),
     /// Take instances offline or online, and change their weight or metadata
     Instance {
         /// The subcommand

@@ -186,7 +186,8 @@ fn read(client: &CommandClient, args: &RestoreArgs) -> Result<BackupFile, Status
 }
 
 fn read_bytes(path: &Path) -> Result<Vec<u8>, StatusError> {
-    let unreadable = |error| StatusError::Refused(format!("cannot read {}: {error}", path.display()));
+    let unreadable =
+        |error| StatusError::Refused(format!("cannot read {}: {error}", path.display()));
     std::fs::read(path).map_err(unreadable)
 }
 

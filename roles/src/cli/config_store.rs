@@ -20,6 +20,7 @@ use rollcall_admin::config_store::gray::NO_SUCH_GRAY;
 use rollcall_admin::config_store::{NO_SUCH_ENTRY, NO_SUCH_VERSION, record};
 use rollcall_base::admin_api::config_store::{EntryDescription, EntryPage, EntryWrite};
 use rollcall_base::admin_client::Error as StatusError;
+use rollcall_base::config_store::aes;
 use rollcall_base::config_store::kind::known_kind;
 use rollcall_base::output::{Output, warn};
 use rollcall_console::figures;
@@ -44,9 +45,10 @@ impl ConfigsCommand {
     /// The addresses of the nodes to contact.
     fn http(&self) -> &[String] {
         match self {
-            Self::Get { entry, .. } | Self::Delete { entry } | Self::Listeners { entry, .. } => {
-                &entry.admin.http
-            }
+            Self::Get { entry, .. }
+            | Self::Delete { entry }
+            | Self::Purge { entry }
+            | Self::Listeners { entry, .. } => &entry.admin.http,
             Self::Set(args) => &args.entry.admin.http,
             Self::List(args) => &args.admin.http,
             Self::Import(args) => &args.admin.http,
@@ -78,6 +80,11 @@ impl ConfigsCommand {
                 let (client, key) = (&open()?, entry.key()?);
                 client.confirmed(&request(client, "POST", "/api/config/delete", &key, "")?)?;
                 Ok(Output::line(format!("Deleted {key}")))
+            }
+            Self::Purge { entry } => {
+                let (client, key) = (&open()?, entry.key()?);
+                client.confirmed(&request(client, "POST", "/api/config/purge", &key, "")?)?;
+                Ok(Output::line(format!("Purged the history of {key}")))
             }
             Self::List(args) => Ok(list(&open()?, args)?),
             Self::Import(args) => import::run(&open()?, args),
@@ -129,12 +136,18 @@ fn request(
     }
 }
 
-/// Takes the content from an entry that is no item of a list.
+/// Takes the content from an entry that is no item of a list, and decrypts that of the AES plugin.
 fn take_content(
     client: &CommandClient,
     entry: &mut EntryDescription,
 ) -> Result<String, StatusError> {
-    entry.content.take().ok_or_else(|| client.unexpected("missing field `content`"))
+    let content =
+        entry.content.take().ok_or_else(|| client.unexpected("missing field `content`"))?;
+    Ok(plain_text(&entry.data_id, &entry.encrypted_data_key, content))
+}
+
+fn plain_text(data_id: &str, data_key: &str, content: String) -> String {
+    aes::decrypt(data_id, data_key, &content).unwrap_or(content)
 }
 
 /// Stores the gray version with this rule, or the ordinary version if there is no rule.
@@ -149,7 +162,7 @@ fn set(client: &CommandClient, args: &SetArgs, rule: Option<&GrayRule>) -> Resul
         "betaIps": rule.and_then(GrayRule::beta_addresses), "grayTag": rule.and_then(GrayRule::selected_tag),
         "grayPercent": rule.and_then(GrayRule::percent),
     });
-    let body = content_request(&args.value, fields, advice)?;
+    let body = content_request(&key, &args.value, fields, advice)?;
     let response = request(client, "POST", "/api/config/set", &key, &body)?;
     let EntryWrite { md5, changed, warnings } = client.data(client.confirmed(&response)?)?;
     warnings.iter().for_each(|it| warn(it));
@@ -161,7 +174,12 @@ fn set(client: &CommandClient, args: &SetArgs, rule: Option<&GrayRule>) -> Resul
 }
 
 /// The JSON object `fields` with the content and its attributes. `advice` is for an empty content.
-fn content_request(args: &ContentArgs, mut fields: Value, advice: &str) -> Result<String, Error> {
+fn content_request(
+    key: &ConfigKey,
+    args: &ContentArgs,
+    mut fields: Value,
+    advice: &str,
+) -> Result<String, Error> {
     let kind = args.kind.as_deref().map(known_kind).transpose().map_err(Error::input)?;
     let content = content(args).map_err(Error::input)?;
     if content.trim_ascii().is_empty() {
@@ -180,6 +198,7 @@ fn content_request(args: &ContentArgs, mut fields: Value, advice: &str) -> Resul
     fields["description"] = args.description.as_deref().into();
     fields["tags"] = args.tags.as_deref().into();
     fields["encryptedDataKey"] = args.encrypted_data_key.as_deref().into();
+    fields["encrypt"] = Some(true).filter(|_| aes::is_aes_name(key.data_id())).into();
     // A node refuses the fields that its release does not know, even if they are null.
     if let Some(fields) = fields.as_object_mut() {
         fields.retain(|_, value| !value.is_null());

@@ -28,13 +28,13 @@ fn team(nodes: &[Rollcall], name: &str) -> Key {
 }
 
 /// A browser that has signed in.
-struct Browser<'a> {
+pub(super) struct Browser<'a> {
     node: &'a Rollcall,
     headers: String,
 }
 
 impl<'a> Browser<'a> {
-    fn sign_in(node: &'a Rollcall, key: &Key) -> Self {
+    pub(super) fn sign_in(node: &'a Rollcall, key: &Key) -> Self {
         let origin = node.addresses.meta;
         let headers = format!(
             "Origin: http://{origin}\r\nContent-Type: application/x-www-form-urlencoded\r\n"
@@ -47,11 +47,11 @@ impl<'a> Browser<'a> {
         browser
     }
 
-    fn get(&self, path: &str) -> Reply {
+    pub(super) fn get(&self, path: &str) -> Reply {
         http::send(self.node.addresses.meta, "GET", path, &self.headers, "")
     }
 
-    fn post(&self, path: &str, form: &str) -> Reply {
+    pub(super) fn post(&self, path: &str, form: &str) -> Reply {
         http::send(self.node.addresses.meta, "POST", path, &self.headers, form)
     }
 }

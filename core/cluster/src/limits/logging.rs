@@ -19,3 +19,9 @@ pub const LOG_QUEUE_LINES_MAX: usize = 8_192;
 /// Maximum number of unanswered Bolt requests that one core traces. The responses to further
 /// requests are not traced.
 pub const TRACED_REQUESTS_MAX: usize = 65_536;
+/// The audit log has what an application repeats once in this time.
+pub const AUDIT_PERIOD: Duration = Duration::from_secs(3_600);
+/// The combinations of key, address and entry that a node remembers for that, in 8 bytes each.
+pub const AUDIT_REMEMBERED_MAX: usize = 1 << 19;
+/// The audit lines per second for refused clients, and for reads that the node cannot remember.
+pub const AUDIT_UNBOUNDED_LINES_MAX: u32 = 100;

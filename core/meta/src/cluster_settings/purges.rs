@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::table::{Table, row_key};
 use crate::config_store::{ConfigKey, HistoryCursor};
-use crate::{MetaCommand, MetaState, limits};
+use crate::{MetaCommand, MetaState, UnfilteredConfigs, limits};
 
 pub(super) const TABLE: Table<Purge> = Table::new("config.purges.");
 
@@ -29,16 +29,23 @@ pub struct Purges {
     read_from: (Option<u64>, i64),
 }
 
+/// A recovery gives the ids after the part that it keeps to other versions.
+fn last_id(settings: &MetaState, until: HistoryCursor) -> u64 {
+    until.last_id.min(settings.shared_history(until.history))
+}
+
 impl Purges {
-    /// The command that purges all versions of an entry up to this one.
+    /// The command that purges all versions of an entry up to this one, unless they are purged.
     pub fn command(
         settings: &MetaState,
         key: &ConfigKey,
         until: HistoryCursor,
         at_ms: u64,
-    ) -> MetaCommand {
+    ) -> Option<MetaCommand> {
         let name = key.to_string();
-        TABLE.change(settings, &name, |rows| {
+        let done = TABLE.row(settings, &name).map(|it| last_id(settings, it.until));
+        (done < Some(until.last_id)).then_some(())?;
+        Some(TABLE.change(settings, &name, |rows| {
             rows.remove(&row_key(&name));
             if rows.len() >= limits::PURGES_PER_PART_MAX
                 && let Some((&oldest, _)) = rows.iter().min_by_key(|(_, it)| it.at_ms)
@@ -46,17 +53,19 @@ impl Purges {
                 rows.remove(&oldest);
             }
             rows.insert(row_key(&name), Purge { key: key.clone(), until, at_ms });
-        })
+        }))
     }
 
     /// The purges of `settings`, unless these are they. That is cheap to tell.
     pub fn if_changed(&self, settings: &MetaState) -> Option<Self> {
-        let history = crate::UnfilteredConfigs::configs(settings).cursor().map(|it| it.history);
+        let history = settings.configs().cursor().map(|it| it.history);
         let read_from = (history, TABLE.version(settings));
-        let last_id = |it: HistoryCursor| it.last_id.min(settings.shared_history(it.history));
         (read_from != self.read_from).then(|| {
             let rows = TABLE.all(settings).into_values();
-            Self { last_ids: rows.map(|it| (it.key, last_id(it.until))).collect(), read_from }
+            Self {
+                last_ids: rows.map(|it| (it.key, last_id(settings, it.until))).collect(),
+                read_from,
+            }
         })
     }
 

@@ -67,7 +67,8 @@ impl<R: Serialize + DeserializeOwned> Table<R> {
         let version = settings.provided(&data_info_id).map_or(1, |it| it.version.saturating_add(1));
         let mut rows = settings.value(&data_info_id).map(parse).unwrap_or_default();
         edit(&mut rows);
-        let value = serde_json::to_string(&rows).expect("numbers and texts always serialize to JSON");
+        let value =
+            serde_json::to_string(&rows).expect("numbers and texts always serialize to JSON");
         MetaCommand::Put { data_info_id, version, value: value.into() }
     }
 

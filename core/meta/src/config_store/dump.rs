@@ -37,7 +37,7 @@ pub struct NacosDump {
     pub tenants: Vec<TenantInfoRow>,
     /// The first of each kind of statement that has less effect than its author may expect.
     pub warnings: Vec<DumpMessage>,
-    /// Whether the script lacks the end that its beginning announces. The first warning then says so.
+    /// Whether the dump is truncated. If so, the first warning reports it.
     pub lacks_end: bool,
 }
 

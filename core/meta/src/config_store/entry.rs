@@ -100,13 +100,17 @@ impl ConfigEntry {
             created_ms: now_ms,
             modified_ms: now_ms,
             gray: None,
-            content,
+            content: Arc::default(),
         };
-        let mut entry = Self { key, record, layout: EntryLayout::Legacy, approval: None };
-        entry.check_sizes()?;
-        let digest = u128::from_be_bytes(Md5::digest(entry.content().as_bytes()).into());
-        entry.record.md5 = format!("{digest:032x}").into();
-        Ok(entry)
+        Self { key, record, layout: EntryLayout::Legacy, approval: None }.with_content(content)
+    }
+
+    pub fn with_content(mut self, content: Arc<str>) -> Result<Self, ConfigRefusal> {
+        self.record.content = content;
+        self.check_sizes()?;
+        let digest = u128::from_be_bytes(Md5::digest(self.content().as_bytes()).into());
+        self.record.md5 = format!("{digest:032x}").into();
+        Ok(self)
     }
 
     /// Sets the times, for an entry from a backup.

@@ -347,7 +347,14 @@ fn long_and_short_messages_arrive_in_order_over_tls_after_a_pause() {
         .await;
 
         assert_eq!(other.borrow().received(0), Vec::from_iter(0..MESSAGE_COUNT));
-        assert!(one.borrow().local.link_table().links().iter().all(|it| it.is_tls));
+        assert!(
+            one.borrow()
+                .local
+                .link_table()
+                .links()
+                .iter()
+                .all(|it| it.security == crate::links::LinkSecurity::Certificate)
+        );
     });
 }
 

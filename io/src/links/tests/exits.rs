@@ -14,7 +14,11 @@ fn a_peer_has_exited_only_if_its_port_refuses_and_no_link_is_left() {
         linked.connect_to(&one);
         one.reaches(2).await;
         let (_bound, refusing) = refusing_address();
-        let port = |node, address| PeerPort { node: NodeId(node), address, is_tls: false };
+        let port = |node, address| PeerPort {
+            node: NodeId(node),
+            address,
+            security: LinkSecurity::Secret,
+        };
 
         assert!(port(3, refusing).has_exited(&one.local).await);
         assert!(!port(3, unlinked.address).has_exited(&one.local).await);
@@ -52,7 +56,7 @@ fn a_reset_is_no_sign_of_an_exit() {
 
             drop(far_end);
 
-            let port = PeerPort { node: NodeId(2), address, is_tls: false };
+            let port = PeerPort { node: NodeId(2), address, security: LinkSecurity::Plaintext };
             assert_eq!(ExitWatch { socket, port }.closed().await.is_some(), is_sign);
         }
     });

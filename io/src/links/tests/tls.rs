@@ -8,6 +8,7 @@ use rcgen::{
 use tempfile::TempDir;
 
 use super::*;
+use crate::links::LinkSecurity::Certificate;
 use crate::tls::{LinkTls, TlsCredentials, TlsFiles};
 
 /// A certificate authority for nodes, with a directory for the files it signs.
@@ -54,9 +55,20 @@ fn node(id: u64, tls: LinkTls) -> TestLinkNode {
     TestLinkNode::with_tls(id, SECRET, Some(tls))
 }
 
-fn tls_flags(node: &TestLinkNode) -> Vec<bool> {
+fn securities(node: &TestLinkNode) -> Vec<LinkSecurity> {
     let links = node.local.link_table().links();
-    links.iter().map(|link| link.is_tls).collect()
+    links.iter().map(|link| link.security).collect()
+}
+
+#[test]
+fn two_nodes_that_only_share_a_secret_use_tls() {
+    run(|| async {
+        let (one, other) = (TestLinkNode::start(1), TestLinkNode::start(2));
+
+        one.connect_to(&other);
+
+        until(|| [&one, &other].map(securities) == [[LinkSecurity::Secret]; 2]).await;
+    });
 }
 
 #[test]
@@ -68,7 +80,7 @@ fn two_nodes_of_one_authority_use_tls() {
         one.connect_to(&other);
         one.reaches(2).await;
         other.reaches(1).await;
-        until(|| tls_flags(&one).len() + tls_flags(&other).len() == 2).await;
+        until(|| securities(&one).len() + securities(&other).len() == 2).await;
         // More than TLS accepts in one write, in both directions.
         let large = vec![7; 3 << 20];
 
@@ -76,12 +88,12 @@ fn two_nodes_of_one_authority_use_tls() {
         let back = other.links.request(NodeId(1), ECHO, &large, SOON).await;
 
         assert_eq!((there, back), (Ok(large.clone()), Ok(large)));
-        assert_eq!((tls_flags(&one), tls_flags(&other)), (vec![true], vec![true]));
+        assert_eq!((securities(&one), securities(&other)), (vec![Certificate], vec![Certificate]));
     });
 }
 
 #[test]
-fn while_a_cluster_changes_to_tls_nodes_that_have_none_yet_stay_in_it() {
+fn while_a_cluster_changes_to_certificates_nodes_that_have_none_yet_use_the_secret() {
     run(|| async {
         let authority = Authority::new();
         let changed = node(1, authority.tls("*.prod", false));
@@ -102,7 +114,7 @@ fn while_a_cluster_changes_to_tls_nodes_that_have_none_yet_stay_in_it() {
         until(|| former.refused(LinkRefusalReason::Tls) >= 2).await;
 
         // The dialer sees a link slightly before the other side does.
-        until(|| tls_flags(&former) == [false, false]).await;
+        until(|| securities(&former) == [LinkSecurity::Secret; 2]).await;
 
         assert!(!former.links.is_up(NodeId(4)) && !strict.links.is_up(NodeId(3)));
     });
@@ -149,6 +161,6 @@ fn a_relay_forwards_encrypted_traffic() {
         let reply = one.links.request(NodeId(2), ECHO, &large, SOON).await;
 
         assert_eq!(reply, Ok(large));
-        assert_eq!(tls_flags(&one), [true, true]);
+        assert_eq!(securities(&one), [Certificate; 2]);
     });
 }

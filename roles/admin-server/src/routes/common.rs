@@ -161,6 +161,7 @@ pub(super) fn configs() -> Vec<Route> {
         // A node that restarts without a leader has its saved entries.
         get("/api/config", config_store::show).configs(Read).while_starting(),
         get("/api/config/history", config_store::history::list).configs(Read),
+        get("/api/config/changes", config_store::history::follow).configs(Read),
         get("/api/config/version", config_store::history::show).configs(Read),
         get("/api/config/listeners", config_store::listeners).configs(Read),
         administer("/api/config/set", config_store::set).configs(Write),
@@ -179,7 +180,8 @@ pub(super) fn configs() -> Vec<Route> {
         administer("/api/config/draft/reject", config_store::drafts::reject).configs(Write),
         administer("/api/configs/import", config_store::import).configs(Write),
     ];
-    declare(Configs, drafts)
+    let purge = administer("/api/config/purge", config_store::history::purge).configs(Restore);
+    declare(Configs, drafts).into_iter().chain(declare(RoleOnly, [purge])).collect()
 }
 
 fn change_access(path: &'static str, request: UserRequest) -> PartialRoute {

@@ -6,7 +6,7 @@ use maud::Markup;
 use rollcall_admin::api::clients::PersistentChange::{Disable, Enable};
 use rollcall_admin::api::instances::OverrideAction;
 use rollcall_admin::api::{self, ApiCall, clients};
-use rollcall_admin::auth::route_policy::ConfigUse::{Propose, Read, Show, Write};
+use rollcall_admin::auth::route_policy::ConfigUse::{Propose, Read, Restore, Show, Write};
 use rollcall_admin::auth::route_policy::MemberRule::{
     AnyKey, AnyPermission, Configs, Publishers, RoleOnly, Services, Subscribers,
 };
@@ -22,7 +22,7 @@ use rollcall_console::actions::ConsoleAction::{
 use rollcall_console::config_store::draft_page::{self, DraftAction};
 use rollcall_console::config_store::{
     self, copy, deletion, drafts, editor, export, gray, import, listeners, namespace_list,
-    proposal, versions,
+    proposal, purge, versions,
 };
 use rollcall_console::{
     Frame, PageContext, chosen_namespace, connections, instances, language_switch, operators,
@@ -69,6 +69,7 @@ pub(super) fn routes() -> Vec<Route> {
         (Configs, transfers()),
         (RoleOnly, forms()),
         (RoleOnly, access()),
+        (RoleOnly, purges()),
         (AnyKey, own_password()),
     ];
     let complete = |(rule, routes): (_, Vec<PartialRoute>)| {
@@ -165,6 +166,15 @@ fn forms() -> Vec<PartialRoute> {
         operate(ResumePushing.path(), set_switches(&[Switch::StopPush], false)),
         operate(PauseMoves.path(), set_switches(&[Switch::SlotMoves], false)),
         operate(ResumeMoves.path(), set_switches(&[Switch::SlotMoves], true)),
+    ]
+}
+
+fn purges() -> Vec<PartialRoute> {
+    vec![
+        page(paths::CONFIG_PURGE, Frame::CONFIGS, purge::confirm)
+            .requires(Administer)
+            .configs(Restore),
+        administer(paths::CONFIG_PURGE, purge::perform).configs(Restore),
     ]
 }
 

@@ -15,6 +15,7 @@ use rollcall_base::admin_api::backup::{
 };
 use rollcall_base::admin_api::envelope::Envelope;
 use rollcall_base::admin_api::import_report::ImportAction;
+use rollcall_base::audit::Event;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult};
 use rollcall_core::access::Protocol;
 use rollcall_core::limits;
@@ -165,10 +166,14 @@ pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, 
         }
         out.raw("]}").await;
     });
-    match call.params.boolean("plain")? {
-        Some(true) => response.await,
-        _ => encryption::seal(node, response.await?, summary).await,
-    }
+    let is_plain =
+        call.params.boolean("plain")? == Some(true) || node.facts().keys.current.is_none();
+    let content = if summary.has_configs { "settings and config entries" } else { "settings" };
+    call.configs.disclose(
+        Event::Backup,
+        format_args!("{content}, {}", if is_plain { "plain" } else { "encrypted" }),
+    );
+    if is_plain { response.await } else { encryption::seal(node, response.await?, summary).await }
 }
 
 async fn check_current(node: &dyn AdminNode) -> Result<(), String> {
@@ -279,11 +284,13 @@ async fn try_restore(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespons
 fn parse(call: &ApiCall) -> Result<Backup, ApiError> {
     reply::check_type(call.headers(), reply::JSON)?;
     let decrypted = encryption::open(call)?;
-    serde_json::from_slice(decrypted.as_deref().unwrap_or(&call.request.body)).map_err(|error| ApiError::Body {
-        why: match error.is_data() {
-            true => format!("is not a valid backup: {}", record::without_value(&error)),
-            false => format!("is not JSON: {error}"),
-        },
+    serde_json::from_slice(decrypted.as_deref().unwrap_or(&call.request.body)).map_err(|error| {
+        ApiError::Body {
+            why: match error.is_data() {
+                true => format!("is not a valid backup: {}", record::without_value(&error)),
+                false => format!("is not JSON: {error}"),
+            },
+        }
     })
 }
 

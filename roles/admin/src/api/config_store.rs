@@ -13,6 +13,7 @@ use rollcall_base::admin_api::config_store::{
 };
 use rollcall_base::admin_api::envelope::Envelope;
 use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
+use rollcall_base::audit::Event;
 use rollcall_base::http::json_stream::JsonStream;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError};
@@ -57,6 +58,8 @@ struct SetRequest {
     description: Option<String>,
     tags: Option<String>,
     encrypted_data_key: Option<String>,
+    #[serde(default)]
+    encrypt: bool,
     beta_ips: Option<String>,
     gray_tag: Option<String>,
     gray_percent: Option<Percent>,
@@ -79,6 +82,7 @@ pub async fn show(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespons
     let key = configs.key_in(&call.params)?;
     let gray_name = config_store::gray::name_in(&call.params)?.unwrap_or_default();
     let entry = configs.read(&key, &gray_name)?;
+    configs.disclose(Event::Read, &key);
     chunked::respond(async move |out| write_entry(out, &entry).await).await
 }
 
@@ -108,8 +112,9 @@ pub async fn list(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespons
 /// `GET /api/configs/export?namespace=&group=`: the readable entries of one namespace at one moment.
 pub async fn export(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &["namespace", "group"])?;
-    let ExportSelection { entries, omitted, is_stale, .. } =
+    let ExportSelection { namespace, group, entries, omitted, is_stale } =
         export::select(configs, &call.params).await?;
+    export::disclose(configs, &namespace, &group);
     chunked::respond(async move |out| {
         out.raw(&Envelope::of(&EntryExport::<()>::default()).head).await;
         chunked::write_records(out, entries.iter().map(|it| ConfigRecord::copy_of(it))).await;
@@ -145,6 +150,7 @@ pub async fn set(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse
         tags: request.tags,
         origin: None,
         seen: None,
+        is_plain_text: request.encrypt,
         data_key: request.encrypted_data_key,
         expected: config_store::condition(request.if_md5.as_deref(), request.if_absent)?,
     };
@@ -216,7 +222,7 @@ pub async fn import(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespo
             return Err(ApiError::Parameter { name, why });
         }
     };
-    let is_dry_run = call.params.boolean("dryRun")?.unwrap_or_default();
+    let is_dry_run = call.take_dry_run()?;
     let ImportRequest { configs: mut records, namespaces } = body(call)?;
     let namespaces = Vec::from_iter(namespaces);
     let (count, most) = (records.len() + namespaces.len(), limits::CONFIG_REQUEST_ENTRIES_MAX);

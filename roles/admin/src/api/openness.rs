@@ -35,7 +35,7 @@ pub(super) fn is_confirmed(call: &ApiCall) -> Result<bool, ApiError> {
 
 /// The parameters `dryRun` and `anyway`.
 pub(super) fn options(call: &ApiCall) -> Result<ChangeOptions, ApiError> {
-    let is_dry_run = call.params.boolean("dryRun")?.unwrap_or_default();
+    let is_dry_run = call.take_dry_run()?;
     Ok(ChangeOptions { is_dry_run, anyway: is_confirmed(call)? })
 }
 

@@ -74,6 +74,14 @@ impl AdminGrant {
         }
     }
 
+    /// How the audit log names the caller. Empty without any credential.
+    pub fn user(&self) -> &str {
+        match self.method {
+            AuthMethod::LocalToken => "local token",
+            _ => self.credential_name(),
+        }
+    }
+
     /// Whether the caller is a user with the name under which the admin token's drafts are stored.
     pub fn shares_token_name(&self) -> bool {
         !matches!(self.method, AuthMethod::Token) && self.credential_name() == TOKEN_NAME

@@ -8,9 +8,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rollcall_base::audit;
+use rollcall_base::audit::{AuditLine, Event, Outcome};
 use rollcall_base::config::redaction::{redact, redact_json, redact_value};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{ApiError, ChangeResult, ChangeWarnings};
+use rollcall_core::access::Protocol;
 use rollcall_core::limits;
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
 use rollcall_io::log_limit::LogLimiter;
@@ -19,6 +22,7 @@ use serde_json::Value;
 use super::access::AdminGrant;
 use super::route_policy::RoutePolicy;
 use crate::Role;
+use crate::config_store::{ScopedConfigs, literal_key_in};
 use crate::operations::audit::{AuditRecord, remember, truncated};
 
 /// The number of lines per denial reason in each `REFUSAL_LOG_PERIOD`.
@@ -34,7 +38,7 @@ pub struct AuditLog {
 
 impl AuditLog {
     /// Logs a rejected request: as a warning if its credentials or host name were the cause,
-    /// otherwise at debug level. `user` returns the name that a proxy has sent, if that was the cause.
+    /// otherwise at debug level. `user` returns the authenticated user, or the name that a proxy has sent.
     pub fn log_rejection(
         &self,
         role: Role,
@@ -48,7 +52,7 @@ impl AuditLog {
         | ApiError::Forbidden { why }
         | ApiError::Misdirected { why }) = error
         else {
-            tracing::debug!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, %peer, problem = %error, "HTTP request failed");
+            tracing::debug!(target: "rollcall::refusals", role = role.as_str(), %method, path, %peer, problem = %error, "HTTP request failed");
             return;
         };
         let mut refusals = self.refusals.borrow_mut();
@@ -57,9 +61,38 @@ impl AuditLog {
             .or_insert_with(|| LogLimiter::new(REFUSAL_LOG_LINES, REFUSAL_LOG_PERIOD));
         if let Some(suppressed) = limiter.allow() {
             let params = truncated(format_params(&Params::from_query(head.uri.query())));
-            let user = user();
-            tracing::warn!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, asked = params, %peer, user, status, why, unsaid = suppressed, "HTTP request refused");
+            let (user, object) = (user().unwrap_or_default(), object_of(head));
+            let line = line(Event::Refusal, &user, peer, path, &object, Outcome::Refused);
+            audit!(warn, line, role = role.as_str(), %method, path, asked = params, %peer, status, why, unsaid = suppressed, "HTTP request refused");
         }
+    }
+}
+
+/// The fields of a line about a request to this path of an admin port.
+pub fn line<'a>(
+    event: Event,
+    user: &'a str,
+    peer: SocketAddr,
+    path: &str,
+    object: &'a dyn std::fmt::Display,
+    outcome: Outcome,
+) -> AuditLine<'a> {
+    let protocol = if path.starts_with("/console") { "console" } else { Protocol::Admin.as_str() };
+    AuditLine { event, user, address: Some(peer.ip()), protocol, object, outcome }
+}
+
+/// The config entry that a request names, or else its path.
+fn object_of(head: &RequestHead) -> String {
+    let (path, params) = (head.uri.path(), Params::from_query(head.uri.query()));
+    let entry = literal_key_in(&params).ok().filter(|_| path.contains("/config"));
+    entry.map_or_else(|| truncated(path.to_owned()), |it| it.to_string())
+}
+
+/// Logs the content that a response shows.
+pub fn log_disclosures(request: &HttpRequest, configs: &ScopedConfigs, user: &str) {
+    let HttpRequest { head, peer, .. } = request;
+    for (event, object) in configs.take_disclosed() {
+        line(event, user, *peer, head.uri.path(), &object, Outcome::Allowed).log();
     }
 }
 
@@ -79,6 +112,7 @@ pub struct AuditEntry {
     role: Role,
     grant: AdminGrant,
     path: String,
+    object: String,
     params: String,
     peer: SocketAddr,
     is_logged: bool,
@@ -89,8 +123,8 @@ impl Drop for AuditEntry {
     fn drop(&mut self) {
         if !self.is_logged {
             let (role, grant) = (self.role.as_str(), &self.grant);
-            let Self { path, params, peer, .. } = self;
-            tracing::warn!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, "admin change with unknown outcome: the client disconnected");
+            let Self { path, params, peer, .. } = &*self;
+            audit!(warn, self.line(Outcome::Unknown), role, path, asked = params, %peer, right = %grant, "admin change with unknown outcome: the client disconnected");
         }
     }
 }
@@ -116,14 +150,24 @@ impl AuditEntry {
             role,
             grant,
             path: request.head.uri.path().to_owned(),
+            object: object_of(&request.head),
             params: truncated(text),
             peer: request.peer,
             is_logged: false,
         }
     }
 
+    fn line(&self, outcome: Outcome) -> AuditLine<'_> {
+        line(Event::Change, self.grant.user(), self.peer, &self.path, &self.object, outcome)
+    }
+
     /// Logs the outcome, and records it for the console.
-    pub fn finish(mut self, outcome: &Result<HttpResponse, ApiError>, at_ms: u64) {
+    pub fn finish(
+        mut self,
+        outcome: &Result<HttpResponse, ApiError>,
+        is_dry_run: bool,
+        at_ms: u64,
+    ) {
         self.is_logged = true;
         if let Ok(response) = outcome
             && let Some(ChangeDetail(detail)) = response.extensions().get()
@@ -149,19 +193,20 @@ impl AuditEntry {
             warnings,
         };
         let role = role.as_str();
-        match result {
+        let met = match result {
             Some(ChangeResult::Refused(why)) => {
-                tracing::warn!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, applied = false, why, "admin change");
+                audit!(warn, self.line(Outcome::Refused), role, path, asked = params, %peer, right = %grant, applied = false, why, "admin change");
+                return remember(record);
             }
-            Some(ChangeResult::Applied(affected)) => {
-                tracing::info!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, applied = true, met = affected, "admin change");
+            _ if is_dry_run => {
+                return audit!(info, self.line(Outcome::DryRun), role, path, asked = params, %peer, right = %grant, applied = false, "admin change");
             }
-            None => {
-                tracing::info!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, applied = true, "admin change");
-            }
-        }
+            Some(ChangeResult::Applied(affected)) => Some(affected),
+            None => None,
+        };
+        audit!(info, self.line(Outcome::Applied), role, path, asked = params, %peer, right = %grant, applied = true, met, "admin change");
         for warning in &record.warnings {
-            tracing::warn!(target: "rollcall::admin::audit", path, %peer, right = %grant, "{warning}");
+            audit!(warn, self.line(Outcome::Applied), path, %peer, right = %grant, "{warning}");
         }
         remember(record);
     }
@@ -191,8 +236,17 @@ fn format_body(body: &[u8]) -> String {
 
 /// The request fields that hold a stored value or config entries. A hash gives away a short content,
 /// and the comment of a review may quote it.
-const VALUE_FIELDS: [&str; 7] =
-    ["data", "content", "configs", "ifMd5", "replacesMd5", "revision", "comment"];
+const VALUE_FIELDS: [&str; 9] = [
+    "containing",
+    "note",
+    "data",
+    "content",
+    "configs",
+    "ifMd5",
+    "replacesMd5",
+    "revision",
+    "comment",
+];
 
 /// Hides stored values at any depth: a backup nests them in a list. The parser bounds the depth.
 fn mask(value: &mut Value) {

@@ -88,7 +88,7 @@ pub enum ConfigUse {
     Write,
     /// Shows drafts. It admits like [`Self::Show`], but also for an entry that the caller may not list.
     ShowDrafts,
-    /// Stores those of a backup. The caller needs the route's role.
+    /// Stores those of a backup, or purges their history. The caller needs the route's role.
     Restore,
     /// Changes a draft. The permission to propose for any entry replaces the role.
     Propose,

@@ -104,6 +104,6 @@ async fn commit(
         Err(error) => Some(error.to_refusal(RefusalKind::Unavailable)),
     };
     let why = failure.as_ref().map(|it| it.message.as_str());
-    audit_change(action, params, &context.author(), Some(caller.peer), why);
+    audit_change(action, params, &context.author(), Some(caller), why);
     failure.map_or(Ok(()), |it| Err(it.into()))
 }

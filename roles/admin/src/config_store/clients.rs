@@ -104,13 +104,7 @@ impl ClientEditor {
         warnings::log(&self.configs.node.configs(), command);
         if self.is_audited {
             let (action, params) = describe(command);
-            audit_change(
-                action,
-                &params,
-                &audited_name(&self.caller),
-                Some(self.caller.peer),
-                None,
-            );
+            audit_change(action, &params, &audited_name(&self.caller), Some(&self.caller), None);
         }
     }
 }

@@ -55,6 +55,7 @@ impl ConfigEdit {
         [ordinary, previous]: [Option<&ConfigEntry>; 2],
         now_ms: u64,
     ) -> Result<ConfigEntry, ApiError> {
+        self.seal(key, &Vec::from_iter(ordinary.into_iter().chain(previous)))?;
         if let Some(previous) = previous.filter(|it| *it.content() == self.content) {
             self.data_key.get_or_insert_with(|| previous.data_key().to_owned());
         }

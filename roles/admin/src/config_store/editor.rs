@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use rollcall_base::config_store::kind::known_kind;
+use rollcall_base::config_store::{aes, secrets};
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::config_store::size_warning;
 use rollcall_meta_core::MetaRefusal;
@@ -18,6 +19,8 @@ use super::{
 };
 use crate::node::split_refusal;
 use crate::operations::settings::may_be_stale;
+
+const HAS_MASK: &str = "the content has the mask of a secret, which was copied from the console; reveal the secret, and copy it again";
 
 /// Changes entries in the name of one caller.
 pub struct ConfigEditor<'a> {
@@ -35,6 +38,8 @@ pub struct ConfigEdit {
     pub tags: Option<String>,
     /// It belongs to the content, so it is kept only with the same content.
     pub data_key: Option<String>,
+    /// The content is as people read it, so an entry of the AES plugin gets it encrypted.
+    pub is_plain_text: bool,
     /// The content is for the gray version with this rule.
     pub gray: Option<GrayRule>,
     pub expected: ConfigCondition,
@@ -52,6 +57,21 @@ pub(super) enum WriteError {
 }
 
 impl ConfigEdit {
+    /// Makes plain text the content of an entry with these versions, of which it replaces the first.
+    pub fn seal(&mut self, key: &ConfigKey, versions: &[&ConfigEntry]) -> Result<(), ApiError> {
+        let has_mask = |text: &str| text.contains(secrets::MASK);
+        if has_mask(&self.content) && !versions.iter().any(|it| has_mask(&aes::text_of(it))) {
+            return Err(invalid(HAS_MASK.to_owned()));
+        }
+        if std::mem::take(&mut self.is_plain_text)
+            && self.data_key.is_none()
+            && let Some((content, data_key)) = aes::seal(key.data_id(), &self.content, versions)
+        {
+            (self.content, self.data_key) = (content.into(), Some(data_key));
+        }
+        Ok(())
+    }
+
     /// What the edit makes of the `current` entry. A new gray version starts from the ordinary one.
     pub fn to_entry(
         &self,
@@ -89,13 +109,19 @@ impl ConfigEditor<'_> {
     pub async fn put(
         &self,
         key: &ConfigKey,
-        edit: ConfigEdit,
+        mut edit: ConfigEdit,
     ) -> Result<(Arc<ConfigEntry>, bool), ApiError> {
         self.configs.check_write(key)?;
         self.check_condition(key, &edit.expected)?;
         let gray_name = edit.gray.as_ref().map_or("", GrayRule::name);
-        let current = find_version(self.node, key, gray_name).or_else(|_| find(self.node, key));
-        let entry = edit.to_entry(key, current.ok().as_deref(), self.node.wall_ms())?;
+        if edit.is_plain_text && aes::is_aes_name(key.data_id()) {
+            may_be_stale(self.node).await;
+        }
+        let current =
+            find_version(self.node, key, gray_name).or_else(|_| find(self.node, key)).ok();
+        let others = Vec::from_iter(self.node.configs().versions(key).cloned());
+        edit.seal(key, &Vec::from_iter(current.iter().chain(&others).map(Arc::as_ref)))?;
+        let entry = edit.to_entry(key, current.as_deref(), self.node.wall_ms())?;
         // This node may not have the latest attributes.
         let kept = KeptAttributes {
             kind: edit.kind.is_none(),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rollcall_base::audit::Event;
 use rollcall_base::config_store::archive;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
@@ -21,6 +22,12 @@ pub struct ExportSelection {
     pub omitted: ExportOmissions,
     /// Whether this node may lack the latest changes.
     pub is_stale: bool,
+}
+
+/// Records that the response has the entries of a namespace, or of one group in it.
+pub fn disclose(configs: &ScopedConfigs, namespace: &str, group: &str) {
+    let group = if group.is_empty() { "*" } else { group };
+    configs.disclose(Event::Export, format_args!("{namespace}/{group}/*"));
 }
 
 /// Selects by the parameters `namespace` and `group`.

@@ -10,6 +10,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
+use rollcall_base::config_store::aes;
 use rollcall_base::config_store::kind::with_implied_kind;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
@@ -208,7 +209,21 @@ fn completed(
         None if omitted.kind => with_implied_kind(own),
         None => own,
     };
-    Arc::new(if omitted.data_key { store.with_known_data_key(entry) } else { entry })
+    Arc::new(if omitted.data_key {
+        kept_encrypted(store.with_known_data_key(entry), store)
+    } else {
+        entry
+    })
+}
+
+/// A plain file does not end the encryption of an entry of the AES plugin.
+fn kept_encrypted(entry: ConfigEntry, store: &ConfigStore) -> ConfigEntry {
+    let current = store.counterpart(&entry).filter(|_| entry.data_key().is_empty());
+    let sealed = current.and_then(|it| aes::seal(it.key().data_id(), entry.content(), &[it]));
+    let sealed = sealed.and_then(|(content, data_key)| {
+        entry.clone().with_content(content.into()).ok()?.with_data_key(&data_key).ok()
+    });
+    sealed.unwrap_or(entry)
 }
 
 fn value_of(entry: &ConfigEntry) -> [&str; 6] {

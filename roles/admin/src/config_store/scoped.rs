@@ -1,11 +1,14 @@
 //! The config store as one caller may see it.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_base::admin_api::config_store::ClusterListeners;
+use rollcall_base::audit::Event;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::auth::{Permission, Rights};
@@ -38,6 +41,8 @@ pub struct ScopedConfigs {
     pub(super) author: ConfigAuthor,
     /// Whether the caller is a user with the name under which the admin token's drafts are stored.
     pub(super) shares_token_name: bool,
+    /// What the response shows, for the audit log. Its size bounds these.
+    disclosed: RefCell<BTreeSet<(Event, String)>>,
 }
 
 impl Deref for ScopedConfigs {
@@ -55,7 +60,16 @@ impl ScopedConfigs {
         author: ConfigAuthor,
         shares_token_name: bool,
     ) -> Self {
-        Self { node, rights, author, shares_token_name }
+        Self { node, rights, author, shares_token_name, disclosed: RefCell::default() }
+    }
+
+    /// Records that the response has content of this entry, export or backup.
+    pub fn disclose(&self, event: Event, object: impl Display) {
+        self.disclosed.borrow_mut().insert((event, object.to_string()));
+    }
+
+    pub fn take_disclosed(&self) -> BTreeSet<(Event, String)> {
+        self.disclosed.take()
     }
 
     /// Changes entries in the caller's name. The history shows `protocol` as the way of a change.

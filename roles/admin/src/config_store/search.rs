@@ -53,14 +53,19 @@ struct SearchPace<'a> {
 impl<'a> ConfigSearch<'a> {
     /// The search in the parameters `namespace`, `group`, `named` and `after`.
     pub fn from_params(configs: &ScopedConfigs, params: &'a Params) -> Result<Self, ApiError> {
-        let filter = |name| params.raw(name).unwrap_or_default().trim();
         let after = params.value("after").map(|text| {
             parse_key(text).ok_or_else(|| ApiError::Parameter {
                 name: "after",
                 why: "must be the field `next` of the previous page".to_owned(),
             })
         });
-        Ok(Self {
+        Ok(Self { after: after.transpose()?, ..Self::of_names(configs, params) })
+    }
+
+    /// The same without `after`.
+    pub fn of_names(configs: &ScopedConfigs, params: &'a Params) -> Self {
+        let filter = |name| params.raw(name).unwrap_or_default().trim();
+        Self {
             namespace: match filter("namespace") {
                 "" => "",
                 given => configs.resolve(given),
@@ -69,8 +74,8 @@ impl<'a> ConfigSearch<'a> {
             named: filter("named"),
             lowercase_named: filter("named").to_lowercase(),
             content: "",
-            after: after.transpose()?,
-        })
+            after: None,
+        }
     }
 
     /// Adds the filter in the parameter `containing`.

@@ -165,6 +165,13 @@ pub async fn load(
         None => last_change(configs, key).await?,
     };
     let summary = summary.ok_or_else(missing)?;
+    if summary.is_purged() {
+        let why = format!(
+            "{NO_SUCH_VERSION} {} of {key} can be shown: an administrator has purged it",
+            summary.id
+        );
+        return Err(ApiError::NoSuchItem { why });
+    }
     let sides = summary.before.iter().chain(&summary.after);
     let mut permit = None;
     if sides.map(|it| it.bytes).sum::<usize>() > limits::CONFIG_LARGE_VERSION_BYTES {
@@ -199,7 +206,8 @@ async fn last_change(
         [last, ..] => last,
     };
     let current = store.find((key, &last.gray_name));
-    if !page.may_lack_later && md5_of(&last.after) == current.map(|it| it.md5()) {
+    if last.is_purged() || !page.may_lack_later && md5_of(&last.after) == current.map(|it| it.md5())
+    {
         return Ok(Some(last.clone()));
     }
     Err(may_lack_last(key))

@@ -64,7 +64,7 @@ pub fn of_content(entry: &ConfigEntry) -> impl Iterator<Item = &'static str> {
         ),
         (
             is_encrypted_name(entry.key().data_id()),
-            "Rollcall does not encrypt cipher-* entries; this content is stored as it is, without a data key",
+            "this cipher-* entry has no data key, so its content is stored as it is",
         ),
     ];
     let is_plain = entry.data_key().is_empty();

@@ -2,8 +2,9 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::net::SocketAddr;
 
+use rollcall_base::audit;
+use rollcall_base::audit::{AuditLine, Event, Outcome};
 use rollcall_base::config::redaction::redact;
 use rollcall_core::access::Caller;
 use rollcall_core::limits;
@@ -49,45 +50,70 @@ pub fn remember(mut record: AuditRecord) {
 }
 
 /// Audits a change that did not come through an admin port. Call it on the control executor.
+/// `author` describes the `caller`, which is `None` for what the node does by itself.
 pub fn audit_change(
     action: &str,
     params: &str,
-    caller: &str,
-    peer: Option<SocketAddr>,
+    author: &str,
+    caller: Option<&Caller>,
     refused: Option<&str>,
 ) {
-    audit_change_with_warnings(action, params, caller, peer, refused.map_or(Ok(Vec::new()), Err));
+    audit_change_with_warnings(action, params, author, caller, refused.map_or(Ok(Vec::new()), Err));
 }
 
 /// Like [`audit_change`], with the warnings about an applied change or the reason for its refusal.
 pub(crate) fn audit_change_with_warnings(
     action: &str,
     params: &str,
-    caller: &str,
-    peer: Option<SocketAddr>,
+    author: &str,
+    caller: Option<&Caller>,
     outcome: Result<Vec<String>, &str>,
 ) {
     let refused = outcome.as_ref().err().copied();
     let warnings = outcome.unwrap_or_default();
     let params = truncated(redact(params));
+    let peer = caller.map(|it| it.peer);
     let from = peer.map(tracing::field::display);
+    let line = AuditLine {
+        event: Event::Change,
+        user: caller.map_or(author, Caller::user),
+        address: peer.map(|it| it.ip()),
+        protocol: caller.map_or("", |it| it.protocol.as_str()),
+        object: &params,
+        outcome: if refused.is_some() { Outcome::Refused } else { Outcome::Applied },
+    };
     match refused {
-        Some(why) => {
-            tracing::warn!(target: "rollcall::admin::audit", path = action, asked = params, peer = from, right = caller, applied = false, why, "admin change");
-        }
-        None => {
-            tracing::info!(target: "rollcall::admin::audit", path = action, asked = params, peer = from, right = caller, applied = true, "admin change");
-        }
+        Some(why) => audit!(
+            warn,
+            line,
+            path = action,
+            asked = params,
+            peer = from,
+            right = author,
+            applied = false,
+            why,
+            "admin change"
+        ),
+        None => audit!(
+            info,
+            line,
+            path = action,
+            asked = params,
+            peer = from,
+            right = author,
+            applied = true,
+            "admin change"
+        ),
     }
     for warning in &warnings {
-        tracing::warn!(target: "rollcall::admin::audit", path = action, peer = from, right = caller, "{warning}");
+        audit!(warn, line, path = action, peer = from, right = author, "{warning}");
     }
     remember(AuditRecord {
         at_ms: Clock::now().wall_ms,
         path: action.to_owned(),
         params,
         caller: peer
-            .map_or_else(|| caller.to_owned(), |peer| format!("{caller} from {}", peer.ip())),
+            .map_or_else(|| author.to_owned(), |peer| format!("{author} from {}", peer.ip())),
         refused: refused.map(str::to_owned),
         warnings,
     });

@@ -84,7 +84,7 @@ pub struct StandaloneNode {
     pub state: String,
     pub version: String,
     pub commit: Option<String>,
-    #[serde(rename = "encryptionKey")]
+    #[serde(rename = "encryptionKey", skip_serializing_if = "Option::is_none")]
     pub encryption_key: Option<String>,
     pub roles: String,
     pub counts: Option<NodeCounts>,
@@ -122,6 +122,7 @@ pub struct NodeStatus {
     pub version: String,
     pub commit: Option<String>,
     /// The id of the key with which it encrypts its data directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub encryption_key: Option<String>,
     pub slots: Option<NodeSlots>,
     /// `None` if the node does not respond.

@@ -1,5 +1,6 @@
 //! Config entries, with their versions, gray versions and listeners.
 
+use std::fmt;
 use std::net::IpAddr;
 
 use rollcall_meta_core::config_store::{ConfigEntry, GrayRule, Percent};
@@ -126,6 +127,9 @@ pub struct VersionPage<Row = VersionRow> {
 /// A side is `None` if the entry does not exist on it.
 #[derive(Serialize, Deserialize)]
 pub struct VersionRow {
+    /// An administrator has deleted its contents.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub purged: bool,
     #[serde(flatten)]
     pub change: EntryChange,
     pub before: Option<ContentSummary>,
@@ -232,4 +236,50 @@ pub struct GraySummary {
 pub struct WidenedGray {
     /// Whether any address was new, or the percentage was lower.
     pub changed: bool,
+}
+
+/// `/api/config/changes`.
+#[derive(Serialize, Deserialize)]
+pub struct ChangePage {
+    /// Oldest first.
+    pub changes: Vec<EntryChange>,
+    /// The parameter `after` of the next request.
+    pub position: HistoryPosition,
+    pub more: bool,
+    /// The node lacks some changes before that position.
+    pub incomplete: bool,
+}
+
+/// A version in one history, written as `HISTORY-VERSION`.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct HistoryPosition {
+    pub history: u64,
+    pub version: u64,
+}
+
+impl fmt::Display for HistoryPosition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}-{}", self.history, self.version)
+    }
+}
+
+impl From<HistoryPosition> for String {
+    fn from(position: HistoryPosition) -> Self {
+        position.to_string()
+    }
+}
+
+impl TryFrom<String> for HistoryPosition {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let parsed = text.split_once('-').and_then(|(history, version)| {
+            Some(Self {
+                history: u64::from_str_radix(history, 16).ok()?,
+                version: version.parse().ok()?,
+            })
+        });
+        parsed.ok_or("must be the field position of the previous response")
+    }
 }

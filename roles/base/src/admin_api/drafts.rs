@@ -56,6 +56,8 @@ pub struct DraftDescription {
     /// Empty if there is no ordinary content.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current_md5: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub current_data_key: Option<String>,
     /// The server appends the contents in slices, so that they are not copied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub content: Option<String>,

@@ -31,6 +31,12 @@ impl<C: BorrowMut<AdminClient>> FailoverNodes<C> {
         self.0.iter_mut().for_each(|it| it.borrow_mut().timeout = Some(timeout));
     }
 
+    /// Makes the next node the current one.
+    pub fn rotate(&mut self) {
+        self.0[0].borrow_mut().skip_address();
+        self.0.rotate_left(1);
+    }
+
     /// The result from the first node that is available. If none is, the error names them all.
     pub fn request<T>(&mut self, send: impl Fn(&C) -> Result<T, Error>) -> Result<T, Error> {
         let mut failures = Vec::new();
@@ -44,8 +50,7 @@ impl<C: BorrowMut<AdminClient>> FailoverNodes<C> {
                     return result;
                 }
             }
-            self.0[0].borrow_mut().skip_address();
-            self.0.rotate_left(1);
+            self.rotate();
         }
         if failures.len() == 1 {
             return Err(failures.remove(0));

@@ -87,7 +87,9 @@ fn load(file: &Path, keys: &Keyring) -> io::Result<Option<(Vec<u8>, Option<KeyId
         let encrypted = EncryptedFile::<()>::parse(&stored).ok_or("is damaged")?;
         let header = encrypted.header()?;
         let key = keys.of_file(&header, KeyUse::DataDirectory).map_err(|wrong| {
-            format!("{wrong}; set [encryption] key_file to that key, or previous_key_file to change it")
+            format!(
+                "{wrong}; set [encryption] key_file to that key, or previous_key_file to change it"
+            )
         })?;
         Ok(Some((encrypted.open(&key)?, Some(header.key))))
     };
@@ -107,9 +109,14 @@ fn store(file: &Path, keys: &Keyring, text: Vec<u8>) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    fn load_or_create(file: &Path) -> io::Result<Option<Secret>> {
+        root_secret(&Config::default(), file.parent().expect("a folder"))
+    }
 
     #[test]
     fn the_secret_appears_whole_or_not_at_all_and_is_private() {

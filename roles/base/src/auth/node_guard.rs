@@ -18,11 +18,12 @@ use rollcall_meta_core::auth::{
     AccessKey, LoginLink, PasswordClaim, PasswordHash, PasswordMatch, Proof,
 };
 use rollcall_protocol::nacos::credentials::is_nacos_token;
-use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::refusal::{Denial, Refusal, RefusalKind};
 
 use super::delay_filter::DelayFilter;
 use super::nacos_tokens;
 use super::passwords::{self, PasswordChecker, ProvisionalId};
+use crate::audit::{AuditLine, Event, Outcome};
 use crate::config::redaction::redact;
 
 /// The most characters of a refusal's message that are logged. It may quote the request.
@@ -276,6 +277,9 @@ impl NodeGuard {
     /// Counts a refusal and logs it, with a rate limit.
     pub fn refuse(&self, protocol: Protocol, peer: SocketAddr, refusal: &Refusal) {
         self.count(protocol, refusal.kind);
+        if let Some(denial) = &refusal.denial {
+            audit_denial(protocol, peer.ip(), denial);
+        }
         let kind = refusal.kind.as_str();
         let Some(suppressed) = self.should_log(protocol, peer.ip(), "", kind) else {
             return;
@@ -316,7 +320,15 @@ impl NodeGuard {
     }
 }
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+/// Logs that a client lacks a permission.
+pub fn audit_denial(protocol: Protocol, address: IpAddr, Denial { user, object }: &Denial) {
+    let (event, outcome, address) = (Event::Refusal, Outcome::Refused, Some(address));
+    let object = &object.chars().take(LOGGED_CHARS_MAX).collect::<String>();
+    AuditLine { event, user, address, protocol: protocol.as_str(), object, outcome }
+        .log_once(object);
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

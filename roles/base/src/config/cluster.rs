@@ -76,7 +76,12 @@ impl ClusterConfig {
             secret_value: secret.value,
             secret: secret.secret,
             undecoded_secret: secret.undecoded,
-            allow_plaintext: settings.parsed(section, "allow_plaintext", false, "must be true or false"),
+            allow_plaintext: settings.parsed(
+                section,
+                "allow_plaintext",
+                false,
+                "must be true or false",
+            ),
             meta: settings.parsed(section, "meta", MetaNodes(Vec::new()), list).0,
             listen: settings.parsed(section, "listen", listen, ADDRESS),
             advertise: settings.parsed_if_set(section, "advertise", reachable),

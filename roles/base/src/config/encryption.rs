@@ -45,7 +45,8 @@ fn read_key(
 ) -> (Option<PathBuf>, Option<EncryptionKey>) {
     let found = settings.path("encryption", key).or_else(|| {
         let path = settings.credentials.as_ref()?.join(credential);
-        let is_absent = !path.exists() || std::fs::read(&path).is_ok_and(|it| it == ABSENT_CREDENTIAL);
+        let is_absent =
+            !path.exists() || std::fs::read(&path).is_ok_and(|it| it == ABSENT_CREDENTIAL);
         (!is_absent).then(|| (SettingOrigin::Environment(CREDENTIALS_VARIABLE.to_owned()), path))
     });
     // A command does not need the key, and its user may not be allowed to read it.
@@ -67,5 +68,7 @@ pub fn parse_key(bytes: Vec<u8>) -> Result<EncryptionKey, String> {
     let text = saved_text::decode(bytes).unwrap_or_default();
     let digits = saved_text::unquote(saved_text::trim(&text));
     let key = EncryptionKey::from_hex(digits).inspect(|_| register_secret(digits));
-    key.ok_or_else(|| "must contain 64 hexadecimal digits, as from `openssl rand -hex 32`".to_owned())
+    key.ok_or_else(|| {
+        "must contain 64 hexadecimal digits, as from `openssl rand -hex 32`".to_owned()
+    })
 }

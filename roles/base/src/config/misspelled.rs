@@ -34,7 +34,8 @@ pub(super) fn intended_credential(variable: &str, value: &str) -> Option<String>
     if is_service_link(&lower, value) {
         return None;
     }
-    if words.iter().any(|it| it.starts_with("encrypt")) && words.iter().any(|it| it.contains("key")) {
+    if words.iter().any(|it| it.starts_with("encrypt")) && words.iter().any(|it| it.contains("key"))
+    {
         return Some(environment_variable("encryption", "key_file"));
     }
     let resembles = |valid: &str, word: &str| distance(valid, word) <= usize::from(valid.len() > 3);

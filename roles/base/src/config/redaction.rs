@@ -117,7 +117,7 @@ pub fn redact_url(url: &str) -> String {
     format!("{}{separator}{query}", redact_echo(path))
 }
 
-fn is_credential(name: &str) -> bool {
+pub(crate) fn is_credential(name: &str) -> bool {
     scan::is_credential_name(&Unescaped::new(name).bytes)
 }
 

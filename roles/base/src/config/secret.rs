@@ -124,15 +124,16 @@ pub(super) fn read_cluster_secret(settings: &mut RawSettings) -> ConfiguredSecre
             configured.value = Some(MaskedString::new(text));
         }
         Some(Source::File(origin, path)) => {
-            let read = read_secret_file(&path, "[cluster] secret_file", settings).and_then(|bytes| {
-                // Random bytes may start like a byte order mark.
-                let text = saved_text::decode(bytes.clone()).ok();
-                let text = text.filter(|text| text.is_ascii() && text.as_bytes() != bytes);
-                configured.undecoded = text.as_ref().and_then(|_| secret(&bytes).ok());
-                let bytes = text.as_ref().map_or(&bytes[..], String::as_bytes);
-                warn_of_quoted_secret(bytes, &path, settings);
-                secret(bytes)
-            });
+            let read =
+                read_secret_file(&path, "[cluster] secret_file", settings).and_then(|bytes| {
+                    // Random bytes may start like a byte order mark.
+                    let text = saved_text::decode(bytes.clone()).ok();
+                    let text = text.filter(|text| text.is_ascii() && text.as_bytes() != bytes);
+                    configured.undecoded = text.as_ref().and_then(|_| secret(&bytes).ok());
+                    let bytes = text.as_ref().map_or(&bytes[..], String::as_bytes);
+                    warn_of_quoted_secret(bytes, &path, settings);
+                    secret(bytes)
+                });
             let reject =
                 |why: String| settings.reject_text(origin, path.display().to_string(), &why);
             configured.secret = read.map_err(reject).ok();
@@ -160,7 +161,11 @@ fn secret(bytes: &[u8]) -> Result<Secret, String> {
 }
 
 /// Reads the file that the setting `key` names, unless other users have access to it.
-pub(super) fn read_secret_file(path: &Path, key: &str, settings: &mut RawSettings) -> Result<Vec<u8>, String> {
+pub(super) fn read_secret_file(
+    path: &Path,
+    key: &str,
+    settings: &mut RawSettings,
+) -> Result<Vec<u8>, String> {
     let unreadable = |error: std::io::Error| format!("cannot be read: {error}");
     let metadata = fs::metadata(path).map_err(unreadable)?;
     if !metadata.is_file() {

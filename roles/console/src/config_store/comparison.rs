@@ -11,11 +11,15 @@ use rollcall_admin::config_store::drafts::side_effects;
 
 use rollcall_admin::config_store::warnings::of_content;
 use rollcall_admin::operations::config_checks::syntax;
+use rollcall_base::config_store::aes;
+use rollcall_base::config_store::secrets::MASK;
 use rollcall_core::config_store::size_warning;
 use rollcall_meta_core::config_store::{ConfigEntry, GrayRule};
 
 use self::differences::{DIFF_COMMAND, differences};
+use super::disclosure::Disclosure;
 use super::{background, viewer, warning_notice};
+use crate::PageContext;
 use crate::language::Language;
 use crate::texts::{message, sentence, text};
 
@@ -37,28 +41,39 @@ pub(super) enum LineTarget {
 
 /// Compares two states. `None` stands for no entry.
 pub(super) async fn compare(
+    context: &PageContext<'_>,
     old: Option<Arc<ConfigEntry>>,
     new: Option<Arc<ConfigEntry>>,
 ) -> Comparison {
-    compare_with(old, new, LineTarget::Nowhere).await
+    compare_with(context, old, new, LineTarget::Nowhere).await
 }
 
 /// Like [`compare`], for a page that also shows the new content.
 pub(super) async fn compare_with(
+    context: &PageContext<'_>,
     old: Option<Arc<ConfigEntry>>,
     new: Option<Arc<ConfigEntry>>,
     target: LineTarget,
 ) -> Comparison {
-    in_background(move || render(old.as_deref(), new.as_deref(), target, false)).await
+    let disclosure = disclosure(context, old.as_deref().or(new.as_deref()));
+    in_background(move || render([old.as_deref(), new.as_deref()], target, false, &disclosure))
+        .await
 }
 
 /// Like [`compare_with`], for what the approval of a draft publishes. A cut diff counts as a warning.
 pub(super) async fn compare_draft(
+    context: &PageContext<'_>,
     old: Option<Arc<ConfigEntry>>,
     new: ConfigEntry,
     target: LineTarget,
 ) -> Comparison {
-    in_background(move || render(old.as_deref(), Some(&new), target, true)).await
+    let disclosure = disclosure(context, Some(&new));
+    in_background(move || render([old.as_deref(), Some(&new)], target, true, &disclosure)).await
+}
+
+fn disclosure(context: &PageContext<'_>, entry: Option<&ConfigEntry>) -> Disclosure {
+    entry
+        .map_or_else(|| Disclosure::without_record(context), |it| Disclosure::of(context, it.key()))
 }
 
 async fn in_background(compare: impl FnOnce() -> Comparison + Send + 'static) -> Comparison {
@@ -71,12 +86,33 @@ async fn in_background(compare: impl FnOnce() -> Comparison + Send + 'static) ->
 }
 
 /// The differences of the content alone, without a check.
-pub(super) async fn compare_content(old: &ConfigEntry, new: &ConfigEntry) -> Markup {
-    let [old, new] = [old, new].map(|it| Arc::clone(it.content()));
-    let (language, compare) =
-        (Language::current(), move || differences(&old, &new, DIFF_COMMAND).0);
+pub(super) async fn compare_content(
+    context: &PageContext<'_>,
+    old: &ConfigEntry,
+    new: &ConfigEntry,
+) -> Markup {
+    let (disclosure, [old, new]) =
+        (Disclosure::of(context, new.key()), [old, new].map(Clone::clone));
+    let (language, compare) = (Language::current(), move || {
+        masked_differences([&old, &new].map(aes::text_of), DIFF_COMMAND, &disclosure).0
+    });
     let compared = background::run(move || language.during(compare)).await;
     compared.unwrap_or_else(|error| html! { p.notice role="alert" { (message(error)) } })
+}
+
+/// Like [`differences`], with the secrets as the page shows them.
+fn masked_differences(
+    [old, new]: [Arc<str>; 2],
+    command: &str,
+    disclosure: &Disclosure,
+) -> (Markup, bool) {
+    if old == new {
+        return (html! { p.none { (text("diff.same")) } }, false);
+    }
+    let [old, new] = disclosure.compared(old, new);
+    let (diff, is_cut) = differences(&old, &new, command);
+    // The change may be in the blanks around a secret, and so not be shown.
+    (html! { (disclosure.notice(old == new || diff.0.contains(MASK))) (diff) }, is_cut)
 }
 
 /// The percentage of a gray version, such as `10%`, or an empty text.
@@ -84,25 +120,38 @@ pub(super) fn percentage(entry: &ConfigEntry) -> &str {
     entry.gray().filter(|it| it.percent().is_some()).map_or("", GrayRule::expression)
 }
 
-fn syntax_notice(entry: &ConfigEntry, target: LineTarget) -> Option<Markup> {
+fn syntax_notice(
+    entry: &ConfigEntry,
+    target: LineTarget,
+    disclosure: &Disclosure,
+) -> Option<Markup> {
     let warning = syntax::warning(entry)?;
+    // The reason may quote the line.
+    let has_secret = |line: usize| {
+        let shown = disclosure.shown(aes::text_of(entry));
+        shown.lines().nth(line.saturating_sub(1)).is_some_and(|it| it.contains(MASK))
+    };
+    let reason = match warning.line.filter(|it| has_secret(*it)) {
+        Some(line) => html! { (sentence!("secrets.syntax", line = line)) },
+        None => html! { (message(&warning)) },
+    };
     let link = warning.line.and_then(|line| match target {
         LineTarget::Nowhere => None,
         LineTarget::Editor => Some(("#text".to_owned(), line)),
         LineTarget::Viewer => Some((viewer::line_link(entry, line)?, line)),
     });
     Some(html! { p.notice role="alert" {
-        (message(&warning)) @if let Some((href, line)) = link { " " a href=(href) data-line=(line) { (sentence!("diff.go_to_line", line = line)) } }
+        (reason) @if let Some((href, line)) = link { " " a href=(href) data-line=(line) { (sentence!("diff.go_to_line", line = line)) } }
     } })
 }
 
 fn render(
-    old: Option<&ConfigEntry>,
-    new: Option<&ConfigEntry>,
+    [old, new]: [Option<&ConfigEntry>; 2],
     target: LineTarget,
     is_draft: bool,
+    disclosure: &Disclosure,
 ) -> Comparison {
-    let syntax = new.and_then(|it| syntax_notice(it, target));
+    let syntax = new.and_then(|it| syntax_notice(it, target, disclosure));
     let too_large = new.and_then(|it| size_warning(it.content()));
     let mut warnings = Vec::from_iter(too_large.map(warning_notice));
     warnings.extend(new.into_iter().flat_map(of_content).map(warning_notice));
@@ -122,16 +171,14 @@ fn render(
         ),
         ("diff.percentage", both(percentage)),
     ];
-    let [old, new] = both(|it| it.content());
     let command = if is_draft { "rollcall config draft show" } else { DIFF_COMMAND };
-    let (diff, is_cut) = match old == new {
-        true => (html! { p.none { (text("diff.same")) } }, false),
-        false => differences(old, new, command),
-    };
+    let texts = [old, new].map(|it| it.map(aes::text_of).unwrap_or_default());
+    let (diff, is_cut) = masked_differences(texts, command, disclosure);
     let markup = html! {
         @if let Some(notice) = &syntax { (notice) }
         @for warning in &warnings { (warning) }
         @for (label, [old, new]) in attributes { @if old != new { p.description {
+            @let [old, new] = [old, new].map(|it| if label == "diff.data_key" && disclosure.is_masked() && !it.is_empty() { MASK } else { it });
             span.soft { (text(label)) " " } del.went { (old) } " " ins.came { (new) }
         } } }
         (diff)

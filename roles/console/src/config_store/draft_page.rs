@@ -73,7 +73,7 @@ async fn details(context: &PageContext<'_>, draft: &ListedDraft, typed: &Params)
             h2 { @if ordinary.is_some() { (text("draft.differences")) } @else { (text("draft.new_content")) } }
             (comparison.markup)
             @if let Some(ordinary) = ordinary.as_ref().filter(|_| is_outdated) { (other_change(context, entry.base().unwrap_or_default(), ordinary).await) }
-            details { summary { (text("common.whole_content")) } (content(entry, false)) }
+            details { summary { (text("common.whole_content")) } (content(context, entry, false)) }
         } @else { (permission_notice(context, Permission::ReadConfig)) }
         (withdrawal_form(context, draft))
         @if let Some((entry, it)) = reviewed { (review_form(entry, ordinary.as_deref(), it, typed)) }
@@ -94,7 +94,7 @@ pub(super) async fn changes(
         (missed_notice(context, &published))
     };
     let Comparison { markup, has_warning, is_done } =
-        compare_draft(ordinary, published, target).await;
+        compare_draft(context, ordinary, published, target).await;
     let has_warning = has_warning || !notices.0.is_empty();
     Comparison { markup: html! { (notices) (markup) }, has_warning, is_done }
 }
@@ -117,8 +117,8 @@ pub(super) async fn other_change(
     };
     html! { details #theirs open {
         @if let Some(before) = loaded.as_ref().and_then(|it| it.version.before.as_ref()) {
-            summary { (text("draft.other_change")) } (compare_content(before, current).await)
-        } @else { summary { (text("draft.current_content")) } (content(current, true)) }
+            summary { (text("draft.other_change")) } (compare_content(context, before, current).await)
+        } @else { summary { (text("draft.current_content")) } (content(context, current, true)) }
     } }
 }
 

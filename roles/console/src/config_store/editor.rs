@@ -12,6 +12,8 @@ use rollcall_admin::auth::audit::with_detail;
 use rollcall_admin::config_store::gray;
 use rollcall_admin::config_store::record::DEFAULT_GROUP;
 use rollcall_admin::operations::settings;
+use rollcall_base::audit::Event;
+use rollcall_base::config_store::aes;
 use rollcall_base::config_store::kind::KINDS;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult};
@@ -58,7 +60,9 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         // The browser may have unsaved text for an entry that has been deleted.
         None => context.configs.read(&key, "").ok(),
     };
-    let mut fields = entry.as_deref().map_or(EntryForm::blank(&key), EntryForm::of);
+    let content = &entry.as_deref().map(aes::text_of).unwrap_or_default();
+    let mut fields =
+        EntryForm { content, ..entry.as_deref().map_or(EntryForm::blank(&key), EntryForm::of) };
     if context.value("release").is_some() {
         fields.origin = fields.origin.or(Some(fields.md5));
         (fields.is_gray, fields.md5) = (true, "");
@@ -86,6 +90,10 @@ pub(super) fn open(
             (sentence!("editor.control_characters", command = command))
         } })
     } else {
+        // The editor has the secrets, so that saving cannot store a mask.
+        if !fields.content.is_empty() {
+            context.configs.disclose(Event::Reveal, key);
+        }
         form(context, fields, notices)
     }
 }
@@ -201,7 +209,9 @@ async fn review_section(
     if exists || context.configs.has(&key, "") {
         context.configs.check_read(&key)?;
     }
-    let entry = fields.edit(base.as_deref())?.to_entry(&key, base.as_deref(), context.now_ms)?;
+    let mut edit = fields.edit(base.as_deref())?;
+    edit.seal(&key, base.as_deref().as_slice())?;
+    let entry = edit.to_entry(&key, base.as_deref(), context.now_ms)?;
     let conflicts =
         current.as_ref().map(|it| fields.conflicts(it, fields.base)).unwrap_or_default();
     let seen = current.as_deref().map(|it| EntryForm::of(it).checksums()).unwrap_or_default();
@@ -211,12 +221,12 @@ async fn review_section(
     let ordinary_md5 = base.as_ref().map_or("", |it| it.md5());
     let is_outdated = current.is_none() && fields.origin.is_some_and(|it| it != ordinary_md5);
     let missed = super::missed_notice(context, &entry);
-    let comparison = compare_with(base, Some(Arc::new(entry)), LineTarget::Editor).await;
+    let comparison = compare_with(context, base, Some(Arc::new(entry)), LineTarget::Editor).await;
     let is_risky = is_conflict || is_outdated || !conflicts.is_empty() || comparison.has_warning;
     Ok(html! {
         @if is_conflict { @if let Some(current) = &current {
             p.notice role="alert" { (text("editor.changed")) }
-            details open { summary { (text("editor.their_version")) } (content(current, true)) }
+            details open { summary { (text("editor.their_version")) } (content(context, current, true)) }
         } @else {
             p.notice role="alert" { (text("editor.deleted")) }
         } }

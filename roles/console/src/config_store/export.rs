@@ -79,7 +79,7 @@ pub async fn download(context: &PageContext<'_>, _: &ApiCall) -> Result<HttpResp
             why: "another export is in progress; try again".to_owned(),
         });
     };
-    let ExportSelection { namespace, entries, .. } =
+    let ExportSelection { namespace, group, entries, .. } =
         export::select(context.configs, context.params).await?;
     if entries.is_empty() {
         return Err(ApiError::NoSuchItem {
@@ -88,6 +88,7 @@ pub async fn download(context: &PageContext<'_>, _: &ApiCall) -> Result<HttpResp
     }
     let memory = Arc::clone(context.node.facts().listings.transfers());
     let body = export_body(&memory, entries, ExportFormat::V2, Box::new(permit)).await?;
+    export::disclose(context.configs, &namespace, &group);
     let mut response = reply::typed_body("application/zip", body);
     let name = namespace.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_");
     let disposition = HeaderValue::try_from(format!("attachment; filename=config-{name}.zip"));

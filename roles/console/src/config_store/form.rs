@@ -5,6 +5,7 @@
 
 use rollcall_admin::config_store::ScopedConfigs;
 use rollcall_admin::config_store::{ConfigEdit, record};
+use rollcall_base::config_store::aes;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::config_store::{
@@ -81,6 +82,7 @@ pub(super) struct EntryForm<'a> {
 }
 
 impl<'a> EntryForm<'a> {
+    /// The fields of an entry, apart from its text.
     pub(super) fn of(entry: &'a ConfigEntry) -> Self {
         Self {
             kind: entry.kind(),
@@ -91,7 +93,6 @@ impl<'a> EntryForm<'a> {
             beta_ips: entry.gray().and_then(GrayRule::beta_addresses).unwrap_or_default(),
             gray_tag: entry.gray().and_then(GrayRule::selected_tag).unwrap_or_default(),
             gray_percent: percentage(entry).trim_end_matches('%'),
-            content: entry.content(),
             md5: entry.md5(),
             origin: entry.base(),
             ..Self::blank(entry.key())
@@ -215,7 +216,12 @@ impl<'a> EntryForm<'a> {
             None => Some(original.beta_ips.to_owned()).filter(|it| !it.is_empty()),
         };
         Ok(ConfigEdit {
-            content: textarea::restore_line_endings(self.content, original.content).into(),
+            content: textarea::restore_line_endings(
+                self.content,
+                &current.map(aes::text_of).unwrap_or_default(),
+            )
+            .into(),
+            is_plain_text: true,
             kind: kind.map(str::to_owned),
             app: app.map(str::to_owned),
             description: description

@@ -125,9 +125,13 @@ fn requested(context: &PageContext<'_>) -> Result<ListedEntry, ApiError> {
 }
 
 /// How a promotion would change the ordinary version.
-async fn differences(ordinary: Option<Arc<ConfigEntry>>, gray: &ConfigEntry) -> Markup {
+async fn differences(
+    context: &PageContext<'_>,
+    ordinary: Option<Arc<ConfigEntry>>,
+    gray: &ConfigEntry,
+) -> Markup {
     let promoted = gray.promoted(ordinary.as_deref(), gray.modified_ms());
-    compare(ordinary, Some(Arc::new(promoted))).await.markup
+    compare(context, ordinary, Some(Arc::new(promoted))).await.markup
 }
 
 /// `/console/config/gray?namespace=&group=&dataId=&gray=`.
@@ -143,7 +147,7 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         status.versions.iter().map(|it| it.listeners).sum::<usize>() + status.ordinary_listeners;
     let (may_read, may_write) = (context.configs.may_read(key), context.configs.may_write(key));
     let comparison = match gray.readable() {
-        Some(gray) => differences(context.configs.read(key, "").ok(), gray).await,
+        Some(gray) => differences(context, context.configs.read(key, "").ok(), gray).await,
         None => permission_notice(context, Permission::ReadConfig),
     };
     Ok(html! {
@@ -169,7 +173,7 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         @if may_write { (widening_form(&gray)) }
         h2 { (text("gray.differences")) }
         (comparison)
-        @if let Some(gray) = gray.readable() { details { summary { (text("common.whole_content")) } (content(gray, false)) } }
+        @if let Some(gray) = gray.readable() { details { summary { (text("common.whole_content")) } (content(context, gray, false)) } }
         @if !may_write { (permission_notice(context, Permission::WriteConfig)) }
     })
 }
@@ -209,7 +213,7 @@ pub async fn confirm_promotion(context: &PageContext<'_>) -> Result<Markup, ApiE
         readable.md5(),
         ordinary.as_ref().map_or("", |it| it.md5())
     );
-    let comparison = differences(ordinary, readable).await;
+    let comparison = differences(context, ordinary, readable).await;
     Ok(html! {
         (heading)
         @if let Some(warning) = &warning { p.notice role="alert" { (sentence!("common.warning_warning", warning = message(warning))) } }

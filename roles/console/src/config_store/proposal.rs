@@ -10,6 +10,7 @@ use rollcall_admin::api::ApiCall;
 use rollcall_admin::auth::audit::with_detail;
 use rollcall_admin::config_store::ConfigEdit;
 use rollcall_admin::config_store::drafts::ListedDraft;
+use rollcall_base::config_store::aes;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::{
@@ -66,7 +67,9 @@ impl Stored {
 /// The editor with the user's draft for an entry, or else with the entry.
 pub(super) async fn page(context: &PageContext<'_>, key: &ConfigKey) -> Markup {
     let stored = Stored::of(context, key);
-    let mut fields = stored.opened().map_or(EntryForm::blank(key), EntryForm::of);
+    let content = &stored.opened().map(aes::text_of).unwrap_or_default();
+    let mut fields =
+        EntryForm { content, ..stored.opened().map_or(EntryForm::blank(key), EntryForm::of) };
     fields.is_draft = true;
     if let Some(draft) = stored.draft() {
         (fields.md5, fields.revision, fields.note) = (draft.base(), draft.revision(), draft.note());
@@ -160,13 +163,13 @@ async fn review_section(
     }
     let revision = stored.draft().map_or("", Draft::revision);
     let outdated = outdated_notice(context, fields.md5, ordinary.as_ref()).await;
-    let comparison = compare_draft(ordinary.clone(), entry, LineTarget::Editor).await;
+    let comparison = compare_draft(context, ordinary.clone(), entry, LineTarget::Editor).await;
     let is_risky = outdated.is_some() || revision != fields.revision || comparison.has_warning;
     Ok(html! {
         @if !may_read { p.notice {
             (text("proposal.unreadable"))
         } }
-        @if revision != fields.revision { (replacement_notice(&stored)) }
+        @if revision != fields.revision { (replacement_notice(context, &stored)) }
         @if let Some(notice) = &outdated { (notice) }
         div.reviewed {
             h2 { (text("proposal.changes")) }
@@ -184,11 +187,11 @@ async fn review_section(
 }
 
 /// Tells the author that the stored draft is not the one with which the edit began.
-fn replacement_notice(stored: &Stored) -> Markup {
+fn replacement_notice(context: &PageContext<'_>, stored: &Stored) -> Markup {
     html! { @if let (Some(entry), Some(draft)) = (&stored.previous, stored.draft()) {
         p.notice role="alert" { (text("proposal.replaces")) }
         (rejection_notice(draft.rejection()))
-        details { summary { (text("proposal.stored")) } (content(entry, true)) }
+        details { summary { (text("proposal.stored")) } (content(context, entry, true)) }
     } @else {
         p.notice role="alert" { (text("proposal.gone")) }
     } }

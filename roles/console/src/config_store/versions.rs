@@ -16,7 +16,7 @@ use rollcall_meta_core::config_store::{Approval, ConfigKey, VersionSummary};
 use super::comparison::{LineTarget, compare, compare_with};
 use super::{PROTOCOL, content, entry_heading, entry_link, gray, heading, permission_notice};
 use crate::namespaces::Namespace;
-use crate::paths::{CONFIG, CONFIG_HISTORY, CONFIG_ROLLBACK, CONFIG_VERSION};
+use crate::paths::{CONFIG, CONFIG_HISTORY, CONFIG_PURGE, CONFIG_ROLLBACK, CONFIG_VERSION};
 use crate::texts::{message, sentence, text};
 use crate::{PageContext, callers, figures, link, parts, redirect};
 
@@ -30,6 +30,7 @@ pub(super) async fn latest(context: &PageContext<'_>, key: &ConfigKey) -> Option
         Ok(page) => (page.total > 0).then(|| html! {
             h2 { (text("common.versions")) " " span.soft { (figures::count(page.total as u64)) } }
             (table(context, &page.versions, false, true))
+            @if context.user.may_administer { p { a href=(entry_link(CONFIG_PURGE, key)) { (text("purge.ask")) } } }
             @if page.total > LATEST_ROWS { p { a href=(entry_link(CONFIG_HISTORY, key)) { (text("versions.all")) } } }
         }),
         Err(error) => Some(html! { h2 { (text("common.versions")) } p.notice { (message(error)) } }),
@@ -90,7 +91,7 @@ fn table(
             @let key = &version.key;
             @let is_latest = is_first_page && rows[..number].iter().all(|it| it.key != *key || it.gray_name != version.gray_name);
             tr {
-                th scope="row" { a href=(version_link(CONFIG_VERSION, key, version.id)) { span.unseen { (text("versions.show")) " " } (version.id) } }
+                th scope="row" { @if version.is_purged() { (version.id) } @else { a href=(version_link(CONFIG_VERSION, key, version.id)) { span.unseen { (text("versions.show")) " " } (version.id) } } }
                 @if shows_names { td.entry {
                     span.soft { (Namespace::OfConfig.show(context, key.namespace())) "/" (key.group()) "/" } a href=(entry_link(CONFIG, key)) { (key.data_id()) }
                 } }
@@ -101,7 +102,7 @@ fn table(
                 td { (callers::author(&version.author.name)) }
                 td { (address(version)) }
                 td.soft { (callers::interface(&version.author.protocol)) }
-                td.actions { @if context.configs.may_write(key) { (row_action(version, is_latest)) } }
+                td.actions { @if version.is_purged() { span.soft { (text("purge.done")) } } @else if context.configs.may_write(key) { (row_action(version, is_latest)) } }
             }
         } }
     } } }
@@ -153,7 +154,8 @@ pub async fn version_page(context: &PageContext<'_>) -> Result<Markup, ApiError>
     let loaded = versions::load(context.configs, &key, id).await?;
     let (version, summary) = (&loaded.version, loaded.version.summary());
     let comparison =
-        compare_with(version.before.clone(), version.after.clone(), LineTarget::Viewer).await;
+        compare_with(context, version.before.clone(), version.after.clone(), LineTarget::Viewer)
+            .await;
     let shown = version.after.as_deref().or(version.before.as_deref());
     let facts = [
         ("versions.change", change(&summary).render()),
@@ -174,7 +176,7 @@ pub async fn version_page(context: &PageContext<'_>) -> Result<Markup, ApiError>
         h2 { (text("versions.what_changed")) }
         (comparison.markup)
         @if let Some(entry) = shown {
-            details { summary { (text("common.whole_content")) } (content(entry, false)) }
+            details { summary { (text("common.whole_content")) } (content(context, entry, false)) }
         }
     })
 }
@@ -196,7 +198,7 @@ pub async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup, ApiEr
         Some(it) => format!("&ifMd5={}&reviewed={}", it.md5(), rollback::checksum(it)),
         None => "&ifAbsent=true".to_owned(),
     };
-    let comparison = compare(current, Some(Arc::clone(&target.entry))).await;
+    let comparison = compare(context, current, Some(Arc::clone(&target.entry))).await;
     let title =
         if target.is_before { "versions.roll_back_before" } else { "versions.roll_back_to" };
     Ok(html! {

@@ -6,22 +6,34 @@ mod tokens;
 
 use maud::{Markup, PreEscaped, html};
 use rollcall_admin::operations::config_checks::syntax;
+use rollcall_base::config_store::{aes, secrets};
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::ConfigEntry;
 
 use self::tokens::{Token, tokenize};
-use crate::figures;
+use super::disclosure::Disclosure;
 use crate::texts::sentence;
+use crate::{PageContext, figures};
 
 /// The content, as far as a page has room. If it `is_theirs`, it takes little height, and its lines
 /// are not the targets of links.
-pub(super) fn content(entry: &ConfigEntry, is_theirs: bool) -> Markup {
-    let (text, limit) = (entry.content(), limits::CONSOLE_CONFIG_BYTES_MAX);
-    let is_numbered = line_count(text).is_some();
+pub(super) fn content(context: &PageContext<'_>, entry: &ConfigEntry, is_theirs: bool) -> Markup {
+    render(entry, is_theirs, &Disclosure::of(context, entry.key()))
+}
+
+fn render(entry: &ConfigEntry, is_theirs: bool, disclosure: &Disclosure) -> Markup {
+    let (plain, limit) = (aes::text_of(entry), limits::CONSOLE_CONFIG_BYTES_MAX);
+    let examined = &plain[..plain.floor_char_boundary(limit + secrets::LOOKAHEAD_BYTES)];
+    let masked = disclosure.shown(examined.into());
+    // Without what follows it, the end of a cut text may be the start of a secret.
+    let unsure = if examined.len() < plain.len() { secrets::LOOKAHEAD_BYTES } else { 0 };
+    let text = &masked[..masked.floor_char_boundary(masked.len().saturating_sub(unsure))];
+    let is_numbered = plain.len() <= limit && line_count(text).is_some();
     let command =
         if entry.draft().is_some() { "rollcall config draft get" } else { "rollcall config get" };
     html! {
-        @if text.len() > limit { p.notice {
+        (disclosure.notice(*masked != *examined))
+        @if plain.len().max(text.len()) > limit { p.notice {
             (sentence!("entry.cut", size = figures::bytes(limit as u64), command = command))
         } }
         pre.content.numbered[is_numbered].theirs[is_theirs] {
@@ -37,7 +49,7 @@ pub(super) fn content(entry: &ConfigEntry, is_theirs: bool) -> Markup {
 
 /// The link to a line of [`content`], if it has line numbers. An error may be just past the last line.
 pub(super) fn line_link(entry: &ConfigEntry, line: usize) -> Option<String> {
-    line_count(entry.content()).map(|count| format!("#L{}", line.min(count)))
+    line_count(&aes::text_of(entry)).map(|count| format!("#L{}", line.min(count)))
 }
 
 /// `None` if the text is too large for an element per line and token.

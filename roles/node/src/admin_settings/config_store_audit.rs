@@ -1,9 +1,11 @@
 //! Logs one audit line for each config entry that a request changes, whatever its port.
 
 use rollcall_admin::{ProposalError, ProposalOutcome};
+use rollcall_base::audit;
+use rollcall_base::audit::{AuditLine, Event, Outcome};
 use rollcall_core::config_store::size_warning;
 use rollcall_meta_core::config_store::{
-    ConfigCommand, ConfigStore, ConfigWrite, DraftChange, GrayChange,
+    ConfigCommand, ConfigKey, ConfigStore, ConfigWrite, DraftChange, GrayChange,
 };
 use rollcall_meta_core::consensus::NotCommitted;
 
@@ -16,10 +18,10 @@ pub(super) fn audit(
     let keys = write.command.keys().count();
     let (outcome, is_partial) = match result {
         Ok(it) if it.applied.changed_configs() > 0 => {
-            ("applied", it.applied.changed_configs() < keys)
+            (Outcome::Applied, it.applied.changed_configs() < keys)
         }
         Err(ProposalError::NotCommitted(NotCommitted::Unknown) | ProposalError::NoResponse(_)) => {
-            ("unknown", false)
+            (Outcome::Unknown, false)
         }
         _ => return,
     };
@@ -28,8 +30,42 @@ pub(super) fn audit(
             tracing::warn!(target: "rollcall::control", %entry, why, "config entry is too large for SDKs");
         }
     }
-    let entries = write.command.entries().iter().map(|it| it.id());
-    let (action, changed): (_, Vec<_>) = match &write.command {
+    let (action, changed) = describe(&write.command);
+    let draft_author = match &write.command {
+        ConfigCommand::Draft { author, .. } => Some(author.as_str()),
+        _ => None,
+    };
+    let (author, [before, after]) = (&write.context.author, stores);
+    let is_changed = |id: &(_, _)| !is_partial || before.find(*id) != after.find(*id);
+    for (key, gray) in changed.into_iter().filter(is_changed) {
+        let (user, protocol) = (author.name.as_str(), author.protocol.as_str());
+        audit!(
+            info,
+            AuditLine {
+                event: Event::Change,
+                user,
+                address: author.address,
+                protocol,
+                object: key,
+                outcome
+            },
+            action,
+            namespace = key.namespace(),
+            group = key.group(),
+            data_id = key.data_id(),
+            gray = Some(gray).filter(|it| !it.is_empty()),
+            draft_author,
+            key = author.name.as_str(),
+            peer = author.address.map(tracing::field::display),
+            "config change"
+        );
+    }
+}
+
+/// The action, and the key and the gray name of each version that it may change.
+fn describe(command: &ConfigCommand) -> (&'static str, Vec<(&ConfigKey, &str)>) {
+    let entries = command.entries().iter().map(|it| it.id());
+    match command {
         ConfigCommand::Put { entry, .. } if entry.draft().is_some() => {
             ("propose", vec![(entry.key(), "")])
         }
@@ -52,27 +88,5 @@ pub(super) fn audit(
             };
             (action, vec![(key, name.as_str())])
         }
-    };
-    let draft_author = match &write.command {
-        ConfigCommand::Draft { author, .. } => Some(author.as_str()),
-        _ => None,
-    };
-    let (author, [before, after]) = (&write.context.author, stores);
-    let is_changed = |id: &(_, _)| !is_partial || before.find(*id) != after.find(*id);
-    for (key, gray) in changed.into_iter().filter(is_changed) {
-        tracing::info!(
-            target: "rollcall::admin::audit",
-            action,
-            namespace = key.namespace(),
-            group = key.group(),
-            data_id = key.data_id(),
-            gray = Some(gray).filter(|it| !it.is_empty()),
-            draft_author,
-            key = author.name.as_str(),
-            peer = author.address.map(tracing::field::display),
-            protocol = author.protocol.as_str(),
-            outcome,
-            "config change"
-        );
     }
 }

@@ -42,7 +42,7 @@ impl Control {
             && let Some((action, params)) = describe(&write.change)
         {
             let who = audited_name(&request.caller);
-            audit_change(action, &params, &who, Some(request.caller.peer), None);
+            audit_change(action, &params, &who, Some(&request.caller), None);
         }
         if let Some(member) = self.member.get() {
             // The client's next read then includes the change.

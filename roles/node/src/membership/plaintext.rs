@@ -27,6 +27,7 @@ impl ClusterMember {
         }
         if !allows_plaintext {
             self.local.refuse_plaintext();
+            tracing::info!(target: "rollcall::cluster", "links without encryption are refused");
         }
     }
 

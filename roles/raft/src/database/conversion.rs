@@ -83,7 +83,8 @@ impl TableWalk<'_> {
             };
             if let Some((write, cipher)) = self.target {
                 let is_secret = key == STATE_KEY;
-                let value = if is_secret { SECRET_METADATA.seal(cipher, &key, plain) } else { plain };
+                let value =
+                    if is_secret { SECRET_METADATA.seal(cipher, &key, plain) } else { plain };
                 write.open_table(METADATA)?.insert(key, &*value)?;
             }
         }

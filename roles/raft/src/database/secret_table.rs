@@ -6,7 +6,9 @@ use redb::{Key, TableDefinition, TableHandle};
 use rollcall_io::encryption::Cipher;
 
 /// The definition of such a table. A value opens only in the row for which it was sealed.
-pub(crate) struct SecretTable<K: Key + 'static>(pub(crate) TableDefinition<'static, K, &'static [u8]>);
+pub(crate) struct SecretTable<K: Key + 'static>(
+    pub(crate) TableDefinition<'static, K, &'static [u8]>,
+);
 
 impl<K: Key + 'static> SecretTable<K> {
     pub(crate) const fn new(name: &'static str) -> Self {

@@ -224,7 +224,8 @@ impl RaftThread {
             events: Rc::default(),
         };
         setup.events.borrow_mut().saved_index = Some(Arc::clone(&handle.saved_index));
-        let directory = RaftDirectory { path: options.directory.clone(), node: me, keys: options.keys.clone() };
+        let directory =
+            RaftDirectory { path: options.directory.clone(), node: me, keys: options.keys.clone() };
         let disk = directory.open().await?;
         let member = RaftMember::start(disk, directory, setup, options.address.clone()).await;
         let member = member.map_err(|error| error.to_string())?;

@@ -332,7 +332,9 @@ impl RaftFile {
 
     /// Writes a piece of a snapshot beside the stored one, from record `first` on. Returns the number of the next record.
     pub(crate) fn stage_snapshot(&self, first: u64, piece: &[u8]) -> Result<u64, RaftFileError> {
-        self.transact(|write| put_chunks(write, &self.cipher, NEXT_SNAPSHOT, first, piece.chunks(CHUNK_BYTES)))?;
+        self.transact(|write| {
+            put_chunks(write, &self.cipher, NEXT_SNAPSHOT, first, piece.chunks(CHUNK_BYTES))
+        })?;
         Ok(first + piece.len().div_ceil(CHUNK_BYTES) as u64)
     }
 

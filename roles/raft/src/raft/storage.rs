@@ -33,7 +33,8 @@ impl RaftDirectory {
     /// Opens or creates the file. An empty directory must come with a new node id.
     pub(super) async fn open(&self) -> Result<RaftDisk, String> {
         let Self { path, node, keys } = self.clone();
-        start_disk(move || RaftFile::open(&path, node.0, &keys).map_err(|error| error.to_string())).await
+        start_disk(move || RaftFile::open(&path, node.0, &keys).map_err(|error| error.to_string()))
+            .await
     }
 }
 

@@ -5,9 +5,7 @@
 
 use std::sync::Arc;
 
-use redb::{
-    Database, ReadableDatabase, ReadableTable, TableError, WriteTransaction,
-};
+use redb::{Database, ReadableDatabase, ReadableTable, TableError, WriteTransaction};
 use rollcall_io::encryption::Cipher;
 use rollcall_meta_core::config_store::{ConfigChange, ConfigEntry, ConfigStore};
 

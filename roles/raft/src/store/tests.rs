@@ -102,7 +102,8 @@ fn directory() -> TempDir {
 #[test]
 fn a_cluster_node_writes_only_the_commands_once_the_file_has_its_state() {
     let (directory, cluster) = (directory(), ClusterId(7));
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     apply_and_record(&mut store, &mut state, put("standalone", 1, "value"));
     let mut state = MetaState::default();
     let commands = every_kind();
@@ -117,14 +118,16 @@ fn a_cluster_node_writes_only_the_commands_once_the_file_has_its_state() {
     }
 
     drop(store);
-    let (store, stored) = SettingsStore::open(directory.path(), &Default::default()).expect("sound");
+    let (store, stored) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("sound");
     assert_eq!((store.cluster(), stored), (Some(cluster), state));
 }
 
 #[test]
 fn every_command_is_there_after_a_restart() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     assert_eq!(state, MetaState::default());
 
     for command in every_kind() {
@@ -162,12 +165,14 @@ fn format_1_is_read() {
     assert_eq!((FORMAT_1, before.len(), crc32fast::hash(&before)), (1, 811, 3_084_425_412));
     let mut bytes = encode(&state);
     bytes.truncate(bytes.len() - 8);
-    let (mut store, _) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
+    let (mut store, _) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     let database = store.database.take().expect("open");
     overwrite_format(&database, FORMAT_1, Some(&bytes));
     drop(database);
 
-    let (mut store, stored) = SettingsStore::open(directory.path(), &Default::default()).expect("a file from before");
+    let (mut store, stored) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("a file from before");
     assert_eq!(stored, state);
     for command in every_kind() {
         // The two `Put` commands repeat their versions and are refused.
@@ -188,7 +193,8 @@ fn a_recorded_file_of_format_1_is_upgraded() {
             .expect("room");
         assert_eq!(format_of(&directory), FORMAT_1);
 
-        let (store, state) = SettingsStore::open(directory.path(), &Default::default()).expect("a file from before");
+        let (store, state) =
+            SettingsStore::open(directory.path(), &Default::default()).expect("a file from before");
         drop(store);
 
         let off: Vec<_> = state.clients_off().map(|it| it.client.ip).collect();
@@ -203,7 +209,8 @@ fn a_recorded_file_of_format_1_is_upgraded() {
 #[test]
 fn versions_only_grow_over_a_restart() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     for command in every_kind() {
         apply_and_record(&mut store, &mut state, command);
     }
@@ -228,7 +235,8 @@ fn the_settings_of_a_former_cluster_are_copied_before_they_are_replaced() {
     let (mut former, empty) = (MetaState::default(), MetaState::default());
     former.apply(put("kept", 1, "yes")).expect("room");
     let save = |state: &MetaState, cluster| {
-        let (mut store, _) = SettingsStore::open(directory.path(), &Default::default()).expect("a sound file");
+        let (mut store, _) =
+            SettingsStore::open(directory.path(), &Default::default()).expect("a sound file");
         for _ in 0..2 {
             store.replace(state, Some(ClusterId(cluster))).expect("room");
         }
@@ -247,7 +255,8 @@ fn the_settings_of_a_former_cluster_are_copied_before_they_are_replaced() {
 #[test]
 fn a_long_log_is_compacted() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     let value: Arc<str> = "x".repeat(100 << 10).into();
 
     for version in 1..=100 {
@@ -268,7 +277,8 @@ fn an_invalid_file_is_refused_and_left_unchanged() {
         let path = directory.path().join(SPEC.file);
         fs::write(&path, content).expect("room");
 
-        let refused = SettingsStore::open(directory.path(), &Default::default()).expect_err("damaged");
+        let refused =
+            SettingsStore::open(directory.path(), &Default::default()).expect_err("damaged");
 
         let text = refused.to_string();
         assert!(text.contains("operators.redb: damaged: "), "{text}");
@@ -280,24 +290,24 @@ fn an_invalid_file_is_refused_and_left_unchanged() {
 #[test]
 fn another_format_is_refused_by_its_number() {
     let directory = directory();
-    let (store, _) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
+    let (store, _) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     let database = store.database.expect("open");
-    overwrite_format(&database, SPEC.extended_format + 1, None);
+    overwrite_format(&database, 8, None);
     drop(database);
 
-    let refused = SettingsStore::open(directory.path(), &Default::default()).expect_err("a newer format");
+    let refused =
+        SettingsStore::open(directory.path(), &Default::default()).expect_err("a newer format");
 
-    assert!(
-        matches!(refused, OpenError::Format { found, .. } if found == SPEC.extended_format + 1),
-        "{refused}"
-    );
+    assert!(matches!(refused, OpenError::Format { found, .. } if found == 8), "{refused}");
     assert!(refused.to_string().contains("start the version that wrote it"));
 }
 
 #[test]
 fn a_changed_byte_is_refused_or_changes_nothing() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     for command in every_kind() {
         apply_and_record(&mut store, &mut state, command);
     }
@@ -324,7 +334,8 @@ fn a_changed_byte_is_refused_or_changes_nothing() {
 fn a_damaged_header_or_a_wrong_file_length_is_refused_or_changes_nothing() {
     const HEADER_BYTES: usize = 320;
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     for command in every_kind() {
         apply_and_record(&mut store, &mut state, command);
     }
@@ -356,7 +367,8 @@ fn a_damaged_header_or_a_wrong_file_length_is_refused_or_changes_nothing() {
 #[test]
 fn a_changed_byte_after_a_kill_loses_no_command_silently() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     for command in every_kind() {
         apply_and_record(&mut store, &mut state, command);
     }
@@ -396,7 +408,8 @@ fn the_file_is_for_its_user_only_and_no_pipe_is_waited_for() {
 #[ignore = "system tier: needs root to mount a file system"]
 fn a_file_of_format_1_opens_on_a_full_disk() {
     let disk = SmallFileSystem::mount();
-    let (mut store, mut state) = SettingsStore::open(disk.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(disk.path(), &Default::default()).expect("the first start");
     let large = "x".repeat(1 << 20);
     apply_and_record(&mut store, &mut state, put("a", 1, &large[1 << 10..]));
     let database = store.database.take().expect("open");
@@ -404,7 +417,8 @@ fn a_file_of_format_1_opens_on_a_full_disk() {
     drop(database);
     disk.fill();
 
-    let (mut store, stored) = SettingsStore::open(disk.path(), &Default::default()).expect("a start on a full disk");
+    let (mut store, stored) =
+        SettingsStore::open(disk.path(), &Default::default()).expect("a start on a full disk");
     assert!(store.database.is_none(), "there was no room");
     assert_eq!((format_of(disk.path()), &stored), (FORMAT_1, &state));
     disk.free();
@@ -418,7 +432,8 @@ fn a_file_of_format_1_opens_on_a_full_disk() {
 #[ignore = "system tier: needs root to mount a file system"]
 fn a_full_disk_refuses_a_command_and_takes_it_when_there_is_room() {
     let disk = SmallFileSystem::mount();
-    let (mut store, mut state) = SettingsStore::open(disk.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(disk.path(), &Default::default()).expect("the first start");
     apply_and_record(&mut store, &mut state, put("a", 1, "one"));
     disk.fill();
     let large = put("b", 1, &"x".repeat(2 << 20));
@@ -428,7 +443,8 @@ fn a_full_disk_refuses_a_command_and_takes_it_when_there_is_room() {
     let refused = store.record(&large, &after).expect_err("no room");
     let again = store.record(&large, &after).expect_err("no room");
     drop(store);
-    let (mut store, stored) = SettingsStore::open(disk.path(), &Default::default()).expect("a start on a full disk");
+    let (mut store, stored) =
+        SettingsStore::open(disk.path(), &Default::default()).expect("a start on a full disk");
     assert_eq!(stored, state, "nothing was changed");
     store.record(&large, &after).expect_err("no room");
     disk.free();
@@ -447,7 +463,8 @@ fn a_full_disk_refuses_a_command_and_takes_it_when_there_is_room() {
 #[ignore = "system tier: needs root to mount a file system"]
 fn a_full_disk_leaves_the_history_readable_and_a_further_refusal_leaves_the_file_open() {
     let disk = SmallFileSystem::mount();
-    let (mut store, mut state) = SettingsStore::open(disk.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(disk.path(), &Default::default()).expect("the first start");
     store.stage(Vec::new(), HistoryRetention { since_ms: 0, bytes_max: u64::MAX });
     apply_and_record(
         &mut store,
@@ -470,7 +487,8 @@ fn a_full_disk_leaves_the_history_readable_and_a_further_refusal_leaves_the_file
 #[test]
 fn the_first_gray_version_migrates_the_entries_of_release_0_5() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     apply_and_record(
         &mut store,
         &mut state,
@@ -485,12 +503,13 @@ fn the_first_gray_version_migrates_the_entries_of_release_0_5() {
         2_u64,
         "x",
     );
-    let rows = TableDefinition::<&[u8], &[u8]>::new("configs");
+    let rows = redb::TableDefinition::<&[u8], &[u8]>::new("configs");
     let write = store.database.as_ref().expect("open").begin_write().expect("a transaction");
     write.open_table(rows).expect("a table").insert(&*encode(&key), &*encode(&row)).expect("room");
     write.commit().expect("room");
     drop(store);
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("a sound file");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("a sound file");
     let entry = Arc::clone(state.configs().get(&key).expect("the entry"));
     assert_eq!((entry.tags(), entry.data_key(), encode(&entry)), ("a,b", "key", encode(&row)));
 
@@ -518,7 +537,8 @@ fn the_first_gray_version_migrates_the_entries_of_release_0_5() {
 #[test]
 fn a_draft_is_stored_beside_its_entry_and_the_format_stays_raised_without_it() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
     let extend = MetaCommand::UseExtendedRecords(HistoryCursor { history: 1, last_id: 0 });
     for command in [extend, config("a", Some("1"))] {
         apply_and_record(&mut store, &mut state, command);
@@ -556,7 +576,8 @@ fn config(data_id: &str, content: Option<&str>) -> MetaCommand {
 #[test]
 fn config_entries_stay_out_of_the_log_of_commands() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     let value = put("kept", 1, "value");
 
     for command in [
@@ -569,7 +590,7 @@ fn config_entries_stay_out_of_the_log_of_commands() {
         apply_and_record(&mut store, &mut state, command);
     }
 
-    let stored = read(store.database.as_ref().expect("open")).expect("sound");
+    let stored = read(store.database.as_ref().expect("open"), &store.cipher).expect("sound");
     assert_eq!((stored.state, stored.commands), (None, vec![(0, encode(&value))]));
     drop(store);
     assert_eq!((format_of(&directory), reopened(&directory)), (SPEC.format_with_configs, state));
@@ -578,7 +599,8 @@ fn config_entries_stay_out_of_the_log_of_commands() {
 #[test]
 fn config_entries_of_a_cluster_raise_the_format_and_replace_those_in_the_file() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     apply_and_record(&mut store, &mut state, config("standalone", Some("x")));
     let (cluster, mut state) = (ClusterId(7), MetaState::default());
     store.save(cluster, None, &state).expect("room");
@@ -594,7 +616,8 @@ fn config_entries_of_a_cluster_raise_the_format_and_replace_those_in_the_file() 
 #[test]
 fn a_config_entry_that_a_failed_write_has_left_is_removed_by_the_next() {
     let directory = directory();
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("the first start");
     apply_and_record(&mut store, &mut state.clone(), config("refused", Some("x")));
     // As after a commit that reached the disk but returned an error.
     (store.database, store.configs) = (None, ConfigStore::default());
@@ -609,7 +632,8 @@ fn a_config_entry_that_a_failed_write_has_left_is_removed_by_the_next() {
 #[test]
 fn commands_from_before_and_after_an_upgrade_are_replayed_under_their_own_limits() {
     let directory = TempDir::new().expect("a directory");
-    let (mut store, mut state) = SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
+    let (mut store, mut state) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
     for number in 0..rollcall_meta_core::limits::PROVIDED_VALUES_MAX {
         state.apply(put(&number.to_string(), 1, "")).expect("there is room");
     }
@@ -630,6 +654,7 @@ fn commands_from_before_and_after_an_upgrade_are_replayed_under_their_own_limits
     }
     drop(store);
 
-    let (store, reopened) = SettingsStore::open(directory.path(), &Default::default()).expect("a valid file");
+    let (store, reopened) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("a valid file");
     assert!(reopened == state && store.is_log_upgraded);
 }

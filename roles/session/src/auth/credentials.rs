@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
+use rollcall_base::audit::{AuditLine, Event, Outcome};
 use rollcall_base::http::access::{bearer, is_operator_certificate};
 use rollcall_base::http::browser::may_be_from_page;
 use rollcall_base::messages::ToControl;
@@ -124,6 +125,27 @@ impl ClientAuth {
     /// Exchanges a user name and a secret or password for a token. Also returns the time within which
     /// the client should log in again.
     pub(crate) fn log_in(
+        &self,
+        peer: SocketAddr,
+        name: &str,
+        password: &str,
+    ) -> Result<(String, Duration), Refusal> {
+        let result = self.issue_token(peer, name, password);
+        // What was sent as a name may be a password.
+        let is_known = self.guard.borrow().keys().find(name).is_some();
+        let line = AuditLine {
+            event: Event::SignIn,
+            user: if is_known { name } else { "" },
+            address: Some(peer.ip()),
+            protocol: Protocol::NacosHttp.as_str(),
+            object: &"login",
+            outcome: if result.is_ok() { Outcome::Allowed } else { Outcome::Refused },
+        };
+        line.log_once(());
+        result
+    }
+
+    fn issue_token(
         &self,
         peer: SocketAddr,
         name: &str,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rollcall_base::admin_api::import_report::ImportAction;
+use rollcall_base::audit::Event;
 use rollcall_base::config_store::archive::{
     self, ArchiveError, Export, ExportFormat, UnlistedFiles,
 };
@@ -76,6 +77,9 @@ impl ClientConfigs {
         format: ExportFormat,
     ) -> Result<HttpBody, Refusal> {
         let permit = self.archives.acquire(caller.peer.ip()).await?;
+        let namespace = found.entries.first().map_or("", |it| it.key().namespace());
+        let object = format!("{namespace}/*/* ({} entries)", found.entries.len());
+        super::audit_line(Event::Export, caller, &object).log();
         export_body(&self.transfer_memory, found.entries, format, Box::new(permit)).await
     }
 

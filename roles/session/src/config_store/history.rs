@@ -9,7 +9,7 @@ use rollcall_protocol::nacos::config_store::ConfigName;
 use rollcall_protocol::refusal::Refusal;
 use rollcall_protocol::support::transfer_memory::{TransferKind, TransferReservation};
 
-use super::ClientConfigs;
+use super::{ClientConfigs, audit_read};
 
 impl ClientConfigs {
     /// The versions of the entry `name` that `query` selects.
@@ -45,6 +45,7 @@ impl ClientConfigs {
         };
         let bytes = found.before.iter().chain(&found.after).map(|it| it.bytes).sum();
         let memory = self.reserve(TransferKind::Response, bytes).await?;
+        audit_read(caller, &found.key);
         let version = self.control.read(caller.peer.ip(), ReadConfigVersion(found.id)).await??;
         Ok(version.filter(|it| it.key == found.key).map(|it| (*it, memory)))
     }

@@ -37,6 +37,7 @@ impl Nacos {
         let path = operation.path.as_str();
         let request = RoutedRequest { caller, form, path, call: &NacosHttpCall::of(path), http };
         self.dispatch(operation.area, &request).await.unwrap_or_else(|refusal| {
+            let refusal = refusal.of(caller.user(), &path);
             self.shared.auth.refuse(Protocol::NacosHttp, caller.peer, &refusal);
             request.respond(HttpError::from(refusal).into())
         })

@@ -40,6 +40,12 @@ pub enum ConfigsCommand {
     Diff(DiffArgs),
     /// Undo the last change of an entry, or restore one of its versions
     Rollback(RollbackArgs),
+    /// Delete the contents of all versions of an entry, on all nodes
+    Purge {
+        /// The entry
+        #[command(flatten)]
+        entry: EntryArgs,
+    },
     /// List the clients that listen to an entry, and the version that each gets
     Listeners {
         /// The entry

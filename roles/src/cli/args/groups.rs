@@ -4,7 +4,10 @@ use clap::Command;
 
 /// The headings with their commands. Everyday commands come first.
 const GROUPS: [(&str, &str); 5] = [
-    ("Commands", "status list show instance config publish subscribe history who clients top demo"),
+    (
+        "Commands",
+        "status list show instance config publish subscribe history watch who clients top demo",
+    ),
     ("Node commands", "serve check-config ready journal"),
     ("Cluster commands", "drain forget meta copies moves center emergency"),
     ("Security commands", "access tls"),

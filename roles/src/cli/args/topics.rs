@@ -38,6 +38,17 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         examples: &["rollcall check-config --config /etc/rollcall/rollcall.toml"],
     },
     HelpTopic {
+        path: "rollcall watch",
+        details: "Prints one line of JSON for each event. A command that fails gets the same event again.\n\
+                  If the history no longer reaches back to the saved position, the event is `gap`.",
+        examples: &["rollcall watch configs --state configs.json"],
+    },
+    HelpTopic {
+        path: "rollcall config purge",
+        details: "The current content, gray versions and drafts stay, so correct them first. It needs the role `administer`.",
+        examples: &["rollcall config purge orders.yaml"],
+    },
+    HelpTopic {
         path: "rollcall journal",
         details: "Prints the segments, record counts, live and dead bytes, and any damage. It only reads, so it is safe\n\
                   while a node uses the directory. An incomplete last write of a killed node does not count as damage.",

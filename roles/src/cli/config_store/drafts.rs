@@ -12,7 +12,7 @@ use rollcall_meta_core::config_store::{ConfigKey, DEFAULT_NAMESPACE};
 use serde_json::json;
 
 use super::gray::{reach, share};
-use super::{content_request, history, request, version_name, warn_if_stale};
+use super::{content_request, history, plain_text, request, version_name, warn_if_stale};
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::{ApproveArgs, DraftArgs, DraftCommand, Flags, ProposeArgs};
 use crate::cli::client::CommandClient;
@@ -55,7 +55,7 @@ impl DraftCommand {
                 })
             }
             Self::Get(draft) => {
-                let draft: DraftDescription = client.parse(&draft.fetch(client, false)?.1)?;
+                let draft = decrypted(client.parse(&draft.fetch(client, false)?.1)?);
                 warn_if_stale(draft.stale);
                 let denied = || StatusError::Refused(format!("permission denied: {UNREADABLE}"));
                 Ok(Output::document(draft.content.ok_or_else(denied)?))
@@ -147,7 +147,7 @@ fn propose(client: &CommandClient, args: &ProposeArgs) -> Result<Output, Error> 
     let key = args.entry.key()?;
     let fields =
         json!({"note": args.note, "baseMd5": args.base_md5, "ifRevision": args.if_revision});
-    let body = content_request(&args.value, fields, "a draft cannot delete an entry")?;
+    let body = content_request(&key, &args.value, fields, "a draft cannot delete an entry")?;
     let response = request(client, "POST", &format!("{DRAFT}/propose"), &key, &body)?;
     let DraftProposal { revision, warnings } = client.data(client.confirmed(&response)?)?;
     warnings.iter().for_each(|it| warn(it));
@@ -202,9 +202,25 @@ fn list(client: &CommandClient, is_all: bool, json: bool) -> Result<Output, Stat
         .then(hint))
 }
 
+/// The draft with the contents as people read them.
+fn decrypted(mut draft: DraftDescription) -> DraftDescription {
+    let own_key = draft.attributes.as_ref().map(|it| it.encrypted_data_key.as_str());
+    let sides = [
+        (&mut draft.content, own_key),
+        (&mut draft.current_content, draft.current_data_key.as_deref()),
+    ];
+    for (content, data_key) in sides {
+        *content = content
+            .take()
+            .map(|it| plain_text(&draft.summary.data_id, data_key.unwrap_or_default(), it));
+    }
+    draft
+}
+
 /// What a reviewer needs to see. Every field that is not empty has a line.
 fn describe(key: &ConfigKey, draft: DraftDescription, node_flags: &str) -> Output {
-    let DraftDescription { summary, attributes, current_md5, content, current_content, .. } = draft;
+    let DraftDescription { summary, attributes, current_md5, content, current_content, .. } =
+        decrypted(draft);
     let (entry, proposed) =
         (key.to_string(), figures::ago(Clock::now().wall_ms, summary.modified_ms));
     let reviewer = summary.reviewer.as_ref().map(|it| format!(" by {it}")).unwrap_or_default();

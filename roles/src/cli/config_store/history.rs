@@ -74,12 +74,16 @@ pub(super) fn list(client: &CommandClient, args: &VersionsArgs) -> Result<Output
         return Ok(Output::line("No changes found"));
     }
     let versions: Vec<VersionRow> = client.data(Some(versions.into()))?;
-    let rows = versions.into_iter().map(|VersionRow { change: it, after, .. }| {
+    let rows = versions.into_iter().map(|VersionRow { change: it, after, purged, .. }| {
         let cells = [
             it.version.to_string(),
             utc(it.time_ms),
             it.action,
-            after.map(|it| it.bytes.to_string()).unwrap_or_default(),
+            if purged {
+                "purged".to_owned()
+            } else {
+                after.map(|it| it.bytes.to_string()).unwrap_or_default()
+            },
             it.key,
             it.address.map(|it| it.to_string()).unwrap_or_default(),
             it.protocol,

@@ -143,6 +143,22 @@ fn a_link_to_the_previous_release_runs_at_its_protocol() {
 }
 
 #[test]
+fn plaintext_is_only_for_the_previous_release_and_only_until_the_upgrade_ends() {
+    let mut older = hello(1);
+    older.identity.protocols.highest = 16;
+    let over_plaintext = |dialler: &Hello, may_meet_previous_release| {
+        let pair = Pair::new(dialler.clone(), hello(2));
+        let dialled = pair.dialled.over(Some(Plaintext { may_meet_previous_release }));
+        Pair { dialled, ..pair }.outcomes()
+    };
+
+    assert!(over_plaintext(&older, true).iter().all(|side| matches!(side, Ok(Some(_)))));
+    let refusals = [over_plaintext(&older, false), over_plaintext(&hello(1), true)];
+    let expected = [TlsMismatch::UpgradeEnded, TlsMismatch::Downgrade];
+    assert_eq!(refusals.map(|it| refused(it).0), expected.map(LinkRefusal::Tls));
+}
+
+#[test]
 fn both_ends_of_a_link_to_an_older_release_name_the_release_to_pass_through() {
     let mut older = hello(2);
     older.identity.protocols = ProtocolRange { lowest: 8, highest: 9 };

@@ -2,6 +2,7 @@
 
 use http_body_util::BodyExt;
 use rollcall_base::admin_api::backup::{BackupKey, BackupSummary};
+use rollcall_base::audit::Event;
 use rollcall_base::encrypted_file::{EncryptedFile, FileSealer};
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::encryption::{EncryptionKey, KeyHeader, KeyUse};
@@ -46,6 +47,10 @@ pub async fn show_key(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespon
     let header = KeyHeader::parse(call.params.required("header")?.as_bytes());
     let why = "must be the field key of an encrypted backup".to_owned();
     let header = header.ok_or(ApiError::Parameter { name: "header", why })?;
+    call.configs.disclose(
+        Event::Reveal,
+        format_args!("the key of a backup, encrypted with {}", header.key),
+    );
     Ok(reply::json(&BackupKey { key: file_key(node, &header)?.to_hex() }))
 }
 

@@ -7,6 +7,7 @@ use rollcall_base::admin_api::drafts::{
     DraftAttributes, DraftDescription, DraftList, DraftProposal, DraftSummary,
 };
 use rollcall_base::admin_api::envelope::Envelope;
+use rollcall_base::audit::Event;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::{ConfigCondition, ConfigEntry, ConfigKey};
@@ -34,6 +35,8 @@ struct ProposeRequest {
     description: Option<String>,
     tags: Option<String>,
     encrypted_data_key: Option<String>,
+    #[serde(default)]
+    encrypt: bool,
     /// Empty if the author has started without an entry. By default, that of the previous draft.
     base_md5: Option<String>,
     /// Empty if the author must not have a draft yet.
@@ -86,6 +89,7 @@ pub async fn show(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespons
     let stale = settings::may_be_stale(&*call.node).await;
     let draft = configs.draft(&key, author_in(call)?)?;
     let (readable, ordinary) = (draft.entry.readable().cloned(), draft.ordinary.clone());
+    readable.iter().for_each(|_| configs.disclose(Event::Read, &key));
     let published = readable.as_ref().map(|it| it.promoted(ordinary.as_deref(), 0));
     let description = DraftDescription {
         summary: summary(&draft),
@@ -102,6 +106,11 @@ pub async fn show(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespons
         current_md5: readable
             .as_ref()
             .map(|_| ordinary.as_deref().map_or("", ConfigEntry::md5).to_owned()),
+        current_data_key: readable
+            .as_ref()
+            .and(ordinary.as_deref())
+            .map(|it| it.data_key().to_owned())
+            .filter(|it| !it.is_empty()),
         content: None,
         current_content: None,
     };
@@ -124,6 +133,7 @@ pub async fn propose(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResp
         app: request.app,
         description: request.description,
         tags: request.tags,
+        is_plain_text: request.encrypt,
         data_key: request.encrypted_data_key,
         gray: None,
         expected: match request.if_revision.as_deref() {

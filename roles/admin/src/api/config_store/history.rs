@@ -1,20 +1,26 @@
 //! The admin API for the versions of config entries.
 
 use rollcall_base::admin_api::config_store::{
-    ApprovalSummary, ContentSummary, EntryChange, EntryRollback, VersionPage, VersionRow,
+    ApprovalSummary, ChangePage, ContentSummary, EntryChange, EntryRollback, HistoryPosition,
+    VersionPage, VersionRow,
 };
 use rollcall_base::admin_api::envelope::Envelope;
-use rollcall_base::http::reply::ApiError;
+use rollcall_base::audit::Event;
+use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::config_store::{EntrySummary, VersionSummary};
 
-use super::{check_change, check_key_parameters, editor, limit_in, success, write_entry};
+use super::{
+    check_change, check_key_parameters, check_parameters, editor, limit_in, success, write_entry,
+};
 use crate::api::{ApiCall, chunked};
 use crate::auth::audit::with_detail;
-use crate::config_store::ScopedConfigs;
 use crate::config_store::rollback::Rollback;
+use crate::config_store::search::ConfigSearch;
 use crate::config_store::versions::{self, VersionSearch};
+use crate::config_store::{READ_DENIED, ScopedConfigs, changes, purge};
 use crate::operations::settings;
 
 const DEFAULT_LIMIT: usize = 100;
@@ -31,6 +37,7 @@ pub async fn list(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespons
         let summary =
             |side: &EntrySummary| ContentSummary { md5: side.md5.clone(), bytes: side.bytes };
         let rows = found.versions.iter().map(|version| VersionRow {
+            purged: version.is_purged(),
             change: describe(version),
             before: version.before.as_ref().map(summary),
             after: version.after.as_ref().map(summary),
@@ -52,6 +59,7 @@ pub async fn show(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespons
     let is_applied = id.is_some_and(|id| id <= versions::last_id(configs));
     let is_stale = !is_applied && settings::may_be_stale(&*call.node).await;
     let loaded = versions::load(configs, &key, id).await?;
+    configs.disclose(Event::Read, &key);
     chunked::respond(async move |out| {
         let version = &loaded.version;
         out.open_object(&describe(&version.summary()));
@@ -84,6 +92,30 @@ pub async fn roll_back(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRe
         warnings,
     };
     Ok(with_detail(success(data), format!("to {target}")))
+}
+
+/// `GET /api/config/changes?namespace=&group=&after=`.
+pub async fn follow(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_parameters(call, &["namespace", "group", "after"])?;
+    configs.has_any(Permission::ReadConfig).then_some(()).ok_or(READ_DENIED)?;
+    let after = call.params.raw("after").map(|it| HistoryPosition::try_from(it.to_owned()));
+    let after =
+        after.transpose().map_err(|why| ApiError::Parameter { name: "after", why: why.into() })?;
+    let names = ConfigSearch::of_names(configs, &call.params);
+    let next = changes::after(configs, &names, after).await?;
+    Ok(reply::json(&ChangePage {
+        changes: next.versions.iter().map(describe).collect(),
+        position: next.position,
+        more: next.has_more,
+        incomplete: next.is_incomplete,
+    }))
+}
+
+/// `POST /api/config/purge?namespace=&group=&dataId=&version=`.
+pub async fn purge(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_change(call, &["version"])?;
+    let (_, last_id) = purge::perform(configs, &call.params).await?;
+    Ok(with_detail(reply::success(), format!("up to version {last_id}")))
 }
 
 fn describe(version: &VersionSummary) -> EntryChange {

@@ -33,13 +33,7 @@ pub(super) async fn apply(
     };
     let (action, params, confirmation) = describe(change);
     let outcome = refusal.as_ref().map_or(Ok(warnings), |it| Err(it.message.as_str()));
-    audit_change_with_warnings(
-        action,
-        &params,
-        &context.author(),
-        Some(request.caller.peer),
-        outcome,
-    );
+    audit_change_with_warnings(action, &params, &context.author(), Some(&request.caller), outcome);
     if let Some(refusal) = refusal {
         return Err(refusal);
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_base::config_store::aes;
 use rollcall_meta_core::config_store::ConfigEntry;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -10,8 +11,8 @@ const LINES_MAX: usize = 5;
 
 /// The warnings about replacing `ordinary` with `proposed`. It reads both contents, so it can be slow.
 pub fn warnings(ordinary: Option<&ConfigEntry>, proposed: &ConfigEntry) -> Vec<String> {
-    let old = ordinary.map_or("", |it| it.content());
-    let mut warnings = Vec::from_iter(invisible_characters(old, proposed.content()));
+    let old = ordinary.map(aes::text_of).unwrap_or_default();
+    let mut warnings = Vec::from_iter(invisible_characters(&old, &aes::text_of(proposed)));
     if ordinary.is_some_and(|it| !it.data_key().is_empty()) && proposed.data_key().is_empty() {
         let why = "the draft has no data key, so an approval removes that of the encrypted entry";
         warnings.push(why.to_owned());

@@ -6,6 +6,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use rollcall_base::audit;
+use rollcall_base::audit::{AuditLine, Event, Outcome};
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern, closed, is_access_id};
@@ -112,7 +114,20 @@ pub async fn remove(node: &dyn AdminNode) {
         return;
     };
     if writer::propose(node, vec![removal]).await.is_ok() {
-        tracing::warn!(target: "rollcall::admin::audit", "removed the temporary key anonymous of an interrupted restore; run the restore again");
+        let (event, outcome) = (Event::Change, Outcome::Applied);
+        let line = AuditLine {
+            event,
+            user: "automatic",
+            address: None,
+            protocol: "",
+            object: &"key anonymous",
+            outcome,
+        };
+        audit!(
+            warn,
+            line,
+            "removed the temporary key anonymous of an interrupted restore; run the restore again"
+        );
     }
 }
 

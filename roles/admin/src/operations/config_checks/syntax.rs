@@ -9,6 +9,7 @@ mod yaml;
 
 use std::{fmt, thread};
 
+use rollcall_base::config_store::aes;
 use rollcall_base::config_store::kind::inferred_kind;
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::ConfigEntry;
@@ -48,10 +49,10 @@ pub(crate) fn thread_builder() -> thread::Builder {
     thread::Builder::new().stack_size(limits::SYNTAX_STACK_BYTES)
 }
 
-/// The format of an entry's content. Encrypted content has none.
+/// The format of an entry's content. Content that the node cannot decrypt has none.
 pub fn kind_of(entry: &ConfigEntry) -> &str {
     match entry.kind() {
-        _ if !entry.data_key().is_empty() => "",
+        _ if !entry.data_key().is_empty() && !aes::is_encrypted(entry) => "",
         // SDKs publish with the type `text`, and applications go by the extension.
         "" | "text" | "unset" => inferred_kind(entry.key().data_id()),
         kind => kind,
@@ -65,14 +66,14 @@ pub(crate) fn has_check(entry: &ConfigEntry) -> bool {
 
 /// Whether an entry's content is known to have an error. It blocks.
 pub(crate) fn is_broken(entry: &ConfigEntry) -> bool {
-    matches!(check(kind_of(entry), entry.content()), Err(Finding::Broken { .. }))
+    matches!(check(kind_of(entry), &aes::text_of(entry)), Err(Finding::Broken { .. }))
 }
 
 /// The warning about an entry's content, if there is one. Call it only in `background::run`.
 pub fn warning(entry: &ConfigEntry) -> Option<SyntaxWarning> {
     let kind = kind_of(entry);
     let name = kind.to_uppercase();
-    let (text, line) = match check(kind, entry.content()).err()? {
+    let (text, line) = match check(kind, &aes::text_of(entry)).err()? {
         Finding::Broken { line, why } => {
             (format!("This is not valid {name}: {why:.MESSAGE_CHARS_MAX$}"), Some(line))
         }

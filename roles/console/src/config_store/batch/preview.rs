@@ -131,9 +131,12 @@ async fn differences(context: &PageContext<'_>, plan: &BatchPlan) -> Markup {
     let until = context.node.monotonic() + limits::CONFIG_ANALYSIS_TIMEOUT;
     let mut shown = Vec::new();
     for &entry in readable.take(limits::CONSOLE_PREVIEW_DIFFS_MAX) {
-        let comparison =
-            compare(plan.checked.counterpart(context.configs, entry), Some(Arc::clone(entry)))
-                .await;
+        let comparison = compare(
+            context,
+            plan.checked.counterpart(context.configs, entry),
+            Some(Arc::clone(entry)),
+        )
+        .await;
         shown.push(html! { details open[differing.len() == 1] { summary { (entry.key()) } (comparison.markup) } });
         if context.node.monotonic() >= until {
             break;

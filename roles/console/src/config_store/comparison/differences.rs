@@ -7,6 +7,7 @@ use rollcall_admin::config_store::diff::{self, Block, Hunk};
 use rollcall_base::text::printable::printable;
 use rollcall_core::limits;
 
+use crate::config_store::disclosure::without_tags;
 use crate::texts::{sentence, text};
 
 /// A block keeps at least so many lines, which is all the context between two changes.
@@ -46,7 +47,7 @@ impl<'a> Row<'a> {
         let start = if text.len() <= width { 0 } else { self.focus.saturating_sub(width / 4) };
         let [start, end] = [start, start + width].map(|it| text.floor_char_boundary(it));
         let [before, after] = [start > 0, end < text.len()].map(|it| if it { "…" } else { "" });
-        let shown: Vec<_> = text[start..end].split('\t').map(printable).collect();
+        let shown: Vec<_> = without_tags(&text[start..end]).split('\t').map(printable).collect();
         format!("{before}{}{after}", shown.join("\t"))
     }
 }

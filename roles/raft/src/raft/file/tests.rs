@@ -21,8 +21,11 @@ impl RaftFile {
     /// Opens the file of this node on simulated storage.
     pub(crate) fn open_on(storage: impl StorageBackend, node: u64) -> Result<Self, String> {
         let database = SPEC.open_on(storage, |write| prepare(write, node));
-        let file =
-            Self { path: SPEC.file.into(), cipher: Cipher::default(), database: database.map_err(|error| error.to_string())? };
+        let file = Self {
+            path: SPEC.file.into(),
+            cipher: Cipher::default(),
+            database: database.map_err(|error| error.to_string())?,
+        };
         let checked = file.check(node).map_err(|fault| fault.to_string());
         checked.map(|()| file)
     }
@@ -158,8 +161,10 @@ fn a_file_is_reopened_with_its_content_but_never_created() {
     let (directory, empty) = (directory(), directory());
     drop(filled(&directory));
 
-    let reopened = RaftFile::reopen(directory.path(), NODE, &Default::default()).expect("a sound file");
-    let refused = RaftFile::reopen(empty.path(), NODE, &Default::default()).expect_err("the vote is lost");
+    let reopened =
+        RaftFile::reopen(directory.path(), NODE, &Default::default()).expect("a sound file");
+    let refused =
+        RaftFile::reopen(empty.path(), NODE, &Default::default()).expect_err("the vote is lost");
 
     assert_eq!(reopened.last(), Ok(Some(log_id(9))));
     assert!(refused.to_string().contains("is missing"), "{refused}");
@@ -172,7 +177,8 @@ fn the_file_of_another_node_is_refused() {
     let directory = directory();
     drop(filled(&directory));
 
-    let refused = RaftFile::open(directory.path(), NODE + 1, &Default::default()).expect_err("a copied file");
+    let refused =
+        RaftFile::open(directory.path(), NODE + 1, &Default::default()).expect_err("a copied file");
 
     let text = refused.to_string();
     assert!(text.contains("belongs to node id 0123456789abcdef"), "{text}");
@@ -185,7 +191,8 @@ fn a_node_that_lost_its_file_never_votes_again_with_its_id() {
     let path = filled(&directory).path().to_owned();
     fs::remove_file(&path).expect("it was there");
 
-    let refused = RaftFile::open(directory.path(), NODE, &Default::default()).expect_err("it may have voted");
+    let refused =
+        RaftFile::open(directory.path(), NODE, &Default::default()).expect_err("it may have voted");
     let new = RaftFile::open(directory.path(), NODE + 1, &Default::default());
 
     let text = refused.to_string();
@@ -205,7 +212,8 @@ fn a_full_disk_refuses_entries_by_name_of_the_file_and_loses_none_that_it_took()
 
     let snapshot = file.save_snapshot(&meta(0), &state_of(&[7; 2 << 20]));
     drop(file);
-    let full = RaftFile::open(disk.path(), NODE, &Default::default()).expect("a start on a full disk");
+    let full =
+        RaftFile::open(disk.path(), NODE, &Default::default()).expect("a start on a full disk");
     let stored = (full.vote(), full.last());
     drop(full);
     disk.free();
@@ -249,11 +257,12 @@ fn a_record_that_is_gone_changed_or_moved_is_named_at_the_next_start_and_when_it
     for (bytes, text) in cases {
         let directory = directory();
         let file = filled(&directory);
-        overwrite(&file, LOG, 5, bytes);
+        overwrite(&file, LOG.0, 5, bytes);
 
         let read = file.entries(5..6, usize::MAX);
         drop(file);
-        let refused = RaftFile::open(directory.path(), NODE, &Default::default()).expect_err("damaged");
+        let refused =
+            RaftFile::open(directory.path(), NODE, &Default::default()).expect_err("damaged");
 
         if bytes.is_some() {
             let error = read.expect_err("damaged").to_string();
@@ -272,10 +281,11 @@ fn a_snapshot_with_a_changed_or_missing_piece_is_named() {
     ] {
         let directory = directory();
         let file = filled(&directory);
-        overwrite(&file, SNAPSHOT, 1, bytes);
+        overwrite(&file, SNAPSHOT.0, 1, bytes);
         drop(file);
 
-        let refused = RaftFile::open(directory.path(), NODE, &Default::default()).expect_err("damaged");
+        let refused =
+            RaftFile::open(directory.path(), NODE, &Default::default()).expect_err("damaged");
 
         assert!(refused.to_string().contains(text), "{refused}");
     }

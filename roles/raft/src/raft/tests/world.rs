@@ -130,7 +130,11 @@ impl World {
             peers: Rc::new(TestRaftPeers(id, Rc::clone(self))),
             events: Rc::default(),
         };
-        let directory = RaftDirectory { path: disk.path().to_owned(), node: NodeId(id), keys: Default::default() };
+        let directory = RaftDirectory {
+            path: disk.path().to_owned(),
+            node: NodeId(id),
+            keys: Default::default(),
+        };
         let disk = directory.open().await.expect("a sound file");
         let node = RaftNode::start(disk, &setup).await.expect("a sound file");
         self.nodes.borrow_mut().insert(id, Rc::clone(&node));

@@ -121,7 +121,11 @@ fn impossible_requests() -> Vec<(&'static str, RaftRequest)> {
 fn a_follower_drops_impossible_requests_and_keeps_replicating() {
     run(async {
         let directory = tempfile::tempdir().expect("a directory");
-        let directory = RaftDirectory { path: directory.path().to_owned(), node: NodeId(ME), keys: Default::default() };
+        let directory = RaftDirectory {
+            path: directory.path().to_owned(),
+            node: NodeId(ME),
+            keys: Default::default(),
+        };
         let setup = RaftSetup {
             me: NodeId(ME),
             charter: BootstrapConfig::new("prod", [""; 0]),

@@ -78,7 +78,8 @@ fn versions_are_listed_after_a_restart_and_expire_by_age_and_size() {
 #[test]
 fn gaps_are_found_and_versions_of_another_past_are_dropped() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (mut store, _) = SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
+    let (mut store, _) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
     save(&mut store, (1, 9), &[2, 3, 6, 7]);
 
     let gaps = [u64::MAX, 8, 4, 1].map(|it| reader(&mut store).gap(it).expect("a sound file"));
@@ -111,7 +112,8 @@ fn a_busy_entry_does_not_evict_the_latest_versions_of_the_others() {
     };
     for (words, writes) in [(1, 300), (2_000, 20), (20_000, 3)] {
         let directory = tempfile::tempdir().expect("a directory");
-        let (mut store, _) = SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
+        let (mut store, _) =
+            SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
         (1..=4).for_each(|id| append(&mut store, version(id), retention));
 
         for id in 5..5 + writes {
@@ -136,7 +138,8 @@ fn a_busy_entry_does_not_evict_the_latest_versions_of_the_others() {
 #[test]
 fn a_node_keeps_only_the_versions_from_before_a_recovery() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (mut store, _) = SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
+    let (mut store, _) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
     save(&mut store, (1, 6), &[1, 2, 3, 4, 5, 6]);
     let mut recovered = ClusterState::default();
     let upgrade = MetaCommand::Upgrade(HistoryCursor { history: 1, last_id: 3 });
@@ -158,7 +161,8 @@ fn a_node_keeps_only_the_versions_from_before_a_recovery() {
 #[test]
 fn a_summary_keeps_the_approval_beside_any_gray_name() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (mut store, _) = SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
+    let (mut store, _) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
     let review = Review { reviewer: "bob".into(), comment: "好".repeat(85).into() };
     let approval = Some(Approval { author: "ann".into(), review });
     for (id, rule) in [(1, None), (2, GrayRule::tag("灰度").ok())] {
@@ -181,7 +185,8 @@ fn a_summary_keeps_the_approval_beside_any_gray_name() {
 #[test]
 fn a_version_names_its_gray_version() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (mut store, _) = SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
+    let (mut store, _) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
     let mut gray = version(1);
     let rule = GrayRule::tag("canary").ok();
     gray.after = gray.after.map(|it| Arc::new(Arc::unwrap_or_clone(it).with_gray(rule)));

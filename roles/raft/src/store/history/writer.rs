@@ -139,7 +139,8 @@ impl HistoryWriter<'_> {
     /// Deletes the contents of an entry's versions up to an id. Their summaries stay, so the ids have no gaps.
     fn purge(&mut self, key: &[u8], last_id: u64) -> Result<(), redb::Error> {
         let indexed = self.index.range((key, 0)..=(key, last_id))?;
-        let ids: Vec<u64> = indexed.map(|it| Ok(it?.0.value().1)).collect::<Result<_, redb::Error>>()?;
+        let ids: Vec<u64> =
+            indexed.map(|it| Ok(it?.0.value().1)).collect::<Result<_, redb::Error>>()?;
         for id in ids {
             let row = summary_row(&self.summaries, self.cipher, id)?;
             if !row.summary.is_purged() {

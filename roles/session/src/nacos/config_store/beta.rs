@@ -17,8 +17,10 @@ impl ConfigStoreHandler {
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        let (api, grant) = (request.call.version(), self.configs.config_grant(request.caller));
-        let Some(beta) = self.configs.find_config(&grant, &parameters::name(request), BETA)? else {
+        let api = request.call.version();
+        let Some(beta) =
+            self.configs.find_config(request.caller, &parameters::name(request), BETA)?
+        else {
             return Ok(uncached(match api {
                 ApiVersion::V1 => v1_response("query beta ok", &Value::Null),
                 _ if request.is_v3_console() => success_response(&Value::Null),

@@ -29,8 +29,7 @@ impl ConfigStoreHandler {
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<Option<Arc<ConfigEntry>>, Refusal> {
-        let grant = self.configs.config_grant(request.caller);
-        self.configs.find_config(&grant, &parameters::name(request), "")
+        self.configs.find_config(request.caller, &parameters::name(request), "")
     }
 
     pub(super) async fn get_config(
@@ -40,7 +39,9 @@ impl ConfigStoreHandler {
         let (api, not_found) = (request.call.version(), StatusCode::NOT_FOUND);
         let (grant, name) = (self.configs.config_grant(request.caller), parameters::name(request));
         let (client, tag) = (parameters::gray_client(request), parameters::text(request, "tag"));
-        let Some(version) = self.configs.read_config(&grant, &name, &client, tag)? else {
+        let Some(version) =
+            self.configs.read_config((request.caller, &grant), &name, &client, tag)?
+        else {
             return Ok(uncached(match api {
                 ApiVersion::V1 => text_response(not_found, format!("{NOT_FOUND}\n")),
                 ApiVersion::V2 => coded_response(not_found, RESOURCE_NOT_FOUND, Some(NOT_FOUND)),

@@ -74,8 +74,12 @@ impl ConfigStoreHandler {
         loop {
             let has_room = connection.outbox.has_room_for_response();
             if has_room {
-                let read =
-                    self.configs.read_config(&grant, name, &connection.gray.borrow(), tag)?;
+                let read = self.configs.read_config(
+                    (caller, &grant),
+                    name,
+                    &connection.gray.borrow(),
+                    tag,
+                )?;
                 let Some(version) = read else {
                     self.configs.on_config_read(connection, name, "");
                     return Ok(ConfigResponseKind::Query.failed(
