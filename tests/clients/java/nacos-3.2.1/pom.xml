@@ -24,6 +24,10 @@
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-compiler-plugin</artifactId>
         <configuration>
+          <compileSourceRoots>
+            <root>${project.basedir}/../src</root>
+            <root>${project.basedir}/src</root>
+          </compileSourceRoots>
           <excludes combine.self="override">
             <exclude>rollcall/Driver.java</exclude>
             <exclude>rollcall/RpcDriver.java</exclude>
