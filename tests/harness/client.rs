@@ -34,6 +34,7 @@ struct DriverEvent {
     data_id: Text,
     version: i64,
     answered: u64,
+    result: Json,
 }
 
 /// The results of the calls to a service.
@@ -335,6 +336,12 @@ impl SimClient {
         }
     }
 
+    /// Like [`Self::try_command`], for a command that sends a `result` event.
+    pub fn query(&mut self, what: &str, fields: Json) -> Result<Json, String> {
+        self.try_command(what, fields)?;
+        Ok(self.wait_for_event(what, |event| event.event == "result").result)
+    }
+
     /// Collects the lists that a subscriber's observer receives during `time`.
     pub fn lists_during(&mut self, name: &str, time: Duration) -> Vec<ObservedList> {
         let deadline = Instant::now() + time;
@@ -407,7 +414,8 @@ impl SimClient {
         self.next_id += 1;
         let id = self.next_id;
         let commands = self.commands.as_mut().expect("stdin is open");
-        writeln!(commands, r#"{{"id":{id},"do":"{what}",{rest}}}"#)
+        let comma = if rest.is_empty() { "" } else { "," };
+        writeln!(commands, r#"{{"id":{id},"do":"{what}"{comma}{rest}}}"#)
             .expect("the driver reads its commands");
         self.wait_for_event(&format!("the answer to {what}"), |event| event.id == Some(id))
     }

@@ -24,14 +24,22 @@ pub enum ClientKind {
     Spring,
     /// Spring Cloud Gateway with the discovery locator. Only drills use it.
     Gateway,
+    /// Spring AI Alibaba, as an MCP server and an A2A agent. Only drills use it.
+    SpringAi,
     /// `com.alibaba.nacos:nacos-client` of this version.
     Nacos(&'static str),
     /// The latest Nacos Java client, configured to use gRPC on the HTTP port.
     NacosOnePort,
+    /// The AI registry and the fuzzy watch of `nacos-client` 3.2.1.
+    NacosAi,
     /// `nacos`, for Node.
     NacosNode,
     /// `nacos-sdk-python` 3.2.0, which uses gRPC.
     NacosPython,
+    /// The AI registry of `nacos-sdk-python` 3.2.0.
+    NacosPythonAi,
+    /// `nacos-mcp-wrapper-python` and `nacos-mcp-router`. Only drills use it.
+    NacosMcp,
     /// `nacos-sdk-python` 2.0.11, which polls over HTTP.
     NacosPythonHttp,
     /// The gRPC client of `nacos-sdk-python` 2.0.11.
@@ -107,6 +115,7 @@ impl ClientKind {
             Self::Dubbo => java("dubbo-3.3.7", "rollcall.DubboDriver"),
             Self::Spring => java("spring-2023.0.3", "rollcall.SpringDriver"),
             Self::Gateway => gateway(),
+            Self::SpringAi => spring_ai(),
             Self::Nacos(version @ "1.4.8") => {
                 java(&format!("nacos-{version}"), "rollcall.NacosDriver")
             }
@@ -116,8 +125,11 @@ impl ClientKind {
                 command.env("JAVA_TOOL_OPTIONS", "-Dnacos.server.grpc.port.offset=0");
                 command
             }
+            Self::NacosAi => java("nacos-3.2.1", "rollcall.NacosAiDriver"),
             Self::NacosNode => node("nacos.js"),
             Self::NacosPython => python("grpc_driver.py"),
+            Self::NacosPythonAi => python("ai_driver.py"),
+            Self::NacosMcp => mcp(),
             Self::NacosPythonHttp => older_python("http_driver.py"),
             Self::NacosPython2 => older_python("grpc_driver.py"),
             Self::NacosGo => program(&NACOS_GO),
@@ -148,6 +160,13 @@ fn gateway() -> Command {
     static BUILT: OnceLock<()> = OnceLock::new();
     BUILT.get_or_init(|| build_java(MODULE, &[MODULE]));
     java_command(MODULE, "rollcall.GatewayDriver")
+}
+
+fn spring_ai() -> Command {
+    const MODULE: &str = "spring-ai-1.1";
+    static BUILT: OnceLock<()> = OnceLock::new();
+    BUILT.get_or_init(|| build_java(MODULE, &[MODULE]));
+    java_command(MODULE, "rollcall.SpringAiDriver")
 }
 
 fn java_command(module: &str, program: &str) -> Command {
@@ -265,6 +284,28 @@ fn build_python(folder: &Path) {
     for (what, directory) in [("nacos-2.0.11.txt", OLDER_PYTHON), ("sslyze.txt", SCANNER)] {
         install(&[what, "--no-deps", "--upgrade", "--target", directory]);
     }
+}
+
+/// The MCP driver has its own virtual environment, because the router needs Python 3.12.
+fn mcp() -> Command {
+    const PYTHON: &str = "target/mcp/bin/python";
+    static BUILT: OnceLock<()> = OnceLock::new();
+    let folder = clients().join("python");
+    BUILT.get_or_init(|| {
+        require("the MCP router", &["python3.12"]);
+        let sources = ["mcp.txt", "model.sha256", "fetch_model.py"].map(str::to_owned);
+        let outputs = [PYTHON, "target/model"].map(str::to_owned);
+        build(&folder, &outputs, &sources, |folder| {
+            let new = ["-m", "venv", "--clear", "target/mcp"];
+            run(Command::new("python3.12").args(new).current_dir(folder));
+            let install = ["-m", "pip", "install", "--quiet", "--require-hashes", "-r", "mcp.txt"];
+            run(Command::new(folder.join(PYTHON)).args(install).current_dir(folder));
+            run(Command::new(folder.join(PYTHON)).arg("fetch_model.py").current_dir(folder));
+        });
+    });
+    let mut command = Command::new(folder.join(PYTHON));
+    command.arg("mcp_driver.py").current_dir(folder);
+    command
 }
 
 /// A driver that is compiled to a native executable.
