@@ -8,6 +8,7 @@ mod fleet;
 mod gray_release;
 mod guides;
 mod large_cluster;
+mod nacos_3;
 mod overload;
 mod percentage_release;
 mod persistent;
