@@ -25,7 +25,7 @@ use crate::database::{
 use failure::WriteFailure;
 use history::HistoryUpdate;
 
-pub use history::{HistoryReader, HistoryRetention, VersionBytes};
+pub use history::{HistoryReader, HistoryRetention, StoredVersion, VersionBytes};
 pub use redb::Error as HistoryError;
 
 /// The name and format of the file.
@@ -170,7 +170,7 @@ impl SettingsStore {
     pub fn amend_history(
         &mut self,
         history: u64,
-        versions: impl IntoIterator<Item = ConfigVersion>,
+        versions: impl IntoIterator<Item = StoredVersion>,
         retention: HistoryRetention,
     ) -> Result<(), redb::Error> {
         let Some(cursor) = self.configs.cursor().filter(|it| it.history == history) else {
@@ -321,6 +321,7 @@ impl SettingsStore {
                 || stored.cursor() != state.configs().cursor())
         {
             let (cursor, shared) = (state.configs().cursor(), &|it| state.shared_history(it));
+            let versions = versions.into_iter().map(StoredVersion::Whole);
             history::write(write, self.history_update(cursor, shared, retention), versions)?;
         }
         config_store::write(write, &self.cipher, stored, state.configs())

@@ -41,19 +41,22 @@ impl Purges {
         key: &ConfigKey,
         until: HistoryCursor,
         at_ms: u64,
-    ) -> Option<MetaCommand> {
+    ) -> Result<Option<MetaCommand>, String> {
         let name = key.to_string();
-        let done = TABLE.row(settings, &name).map(|it| last_id(settings, it.until));
-        (done < Some(until.last_id)).then_some(())?;
-        Some(TABLE.change(settings, &name, |rows| {
-            rows.remove(&row_key(&name));
-            if rows.len() >= limits::PURGES_PER_PART_MAX
-                && let Some((&oldest, _)) = rows.iter().min_by_key(|(_, it)| it.at_ms)
-            {
-                rows.remove(&oldest);
-            }
+        if TABLE.row(settings, &name).is_some_and(|it| last_id(settings, it.until) >= until.last_id)
+        {
+            return Ok(None);
+        }
+        let mut has_room = false;
+        let command = TABLE.change(settings, &name, |rows| {
             rows.insert(row_key(&name), Purge { key: key.clone(), until, at_ms });
-        }))
+            if rows.len() > limits::PURGES_PER_PART_MAX {
+                rows.retain(|_, it| at_ms.saturating_sub(it.at_ms) < limits::PURGE_KEPT_MS);
+            }
+            has_room = rows.len() <= limits::PURGES_PER_PART_MAX;
+        });
+        let why = "too many entries have been purged within 90 days; nothing was purged";
+        has_room.then_some(Some(command)).ok_or_else(|| why.to_owned())
     }
 
     /// The purges of `settings`, unless these are they. That is cheap to tell.
@@ -75,5 +78,26 @@ impl Purges {
 
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigKey, u64)> {
         self.last_ids.iter().map(|(key, last_id)| (key, *last_id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_record_refuses_a_purge_and_forgets_only_old_ones() {
+        let (mut state, until) = (MetaState::default(), HistoryCursor { history: 1, last_id: 1 });
+        let part_of = |key: &ConfigKey| row_key(&key.to_string()) % limits::RECORD_TABLE_PARTS;
+        let keys = (0..).map(|it| ConfigKey::new("", "G", &it.to_string()).expect("a valid key"));
+        let mut keys = keys.filter(|it| part_of(it) == 0);
+        for key in keys.by_ref().take(limits::PURGES_PER_PART_MAX) {
+            let command = Purges::command(&state, &key, until, 0).expect("room");
+            state.apply(command.expect("a new purge")).expect("a new value");
+        }
+        let key = keys.next().expect("the keys do not end");
+
+        assert!(Purges::command(&state, &key, until, limits::PURGE_KEPT_MS - 1).is_err());
+        assert!(Purges::command(&state, &key, until, limits::PURGE_KEPT_MS).is_ok());
     }
 }

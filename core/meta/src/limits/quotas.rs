@@ -31,8 +31,10 @@ pub const RECORD_TABLE_PARTS: u64 = 64;
 pub const SIGN_OUTS_MAX: usize = 50;
 /// A sign-out is kept for this long after its sign-in has expired, for nodes whose clocks are behind.
 pub const SIGN_OUT_CLOCK_MARGIN_MS: u64 = 3_600_000;
-/// The purged config entries in each of those stored values. The oldest purge makes room.
-pub const PURGES_PER_PART_MAX: usize = 16;
+/// The purged config entries in each of those stored values.
+pub const PURGES_PER_PART_MAX: usize = 96;
+/// Older purges make room for a new one. By default, the versions that they cover have long expired.
+pub const PURGE_KEPT_MS: u64 = 90 * 86_400_000;
 /// The deleted namespaces in each of those stored values. The oldest deletion makes room.
 pub const DELETED_NAMESPACES_PER_PART_MAX: usize = 256;
 /// The quota of operators' persistent data. Unlike the others, it does not count the ids.

@@ -28,7 +28,7 @@ pub async fn perform(
         ),
     })?;
     let until = HistoryCursor { last_id: cursor.last_id.min(given.unwrap_or(u64::MAX)), ..cursor };
-    let decide = |state: &MetaState| Ok(Ok(Purges::command(state, &key, until, node.wall_ms())));
+    let decide = |state: &MetaState| Ok(Purges::command(state, &key, until, node.wall_ms()));
     settings::change(node, decide).await?.map_err(|why| ApiError::Conflict { why })?;
     Ok((key, until.last_id))
 }

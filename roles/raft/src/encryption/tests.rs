@@ -14,7 +14,7 @@ use rollcall_meta_core::{MetaCommand, MetaState};
 use rollcall_protocol::model::names::DataInfoId;
 
 use super::*;
-use crate::store::{HistoryRetention, SettingsStore};
+use crate::store::{HistoryRetention, SettingsStore, StoredVersion, VersionBytes};
 
 const MARKER: &str = "q7Zr-marked-Xk2";
 const ALL: HistoryRetention = HistoryRetention { since_ms: 0, bytes_max: u64::MAX };
@@ -122,12 +122,13 @@ fn a_purged_version_keeps_its_summary_and_is_not_stored_again() {
     fill(folder.path(), &keys);
     let (mut store, mut state) = SettingsStore::open(folder.path(), &keys).expect("a sound file");
     let until = HistoryCursor { last_id: 1, ..CURSOR };
-    let purge = Purges::command(&state, &version(1).key, until, 0).expect("a new purge");
+    let purge =
+        Purges::command(&state, &version(1).key, until, 0).expect("room").expect("a new purge");
     state.apply(purge.clone()).expect("a new value");
-    assert_eq!(Purges::command(&state, &version(1).key, until, 0), None);
+    assert_eq!(Purges::command(&state, &version(1).key, until, 0), Ok(None));
     store.stage(Vec::new(), ALL);
     store.record(&purge, &state).expect("room");
-    for sent_by_peer in [None, Some(version(1))] {
+    for sent_by_peer in [None, Some(StoredVersion::Whole(version(1)))] {
         store.amend_history(CURSOR.history, sent_by_peer, ALL).expect("room");
         let history = store.history().expect("a sound file").expect("a history");
         let versions = [1, 2].map(|id| history.version(id).expect("a sound file"));
@@ -136,5 +137,11 @@ fn a_purged_version_keeps_its_summary_and_is_not_stored_again() {
         let page = history.page(&query, &Default::default()).expect("a sound file");
         assert_eq!(page.versions, [version(2).summary(), version(1).summary().purged()]);
         assert_eq!(history.gap(u64::MAX).expect("a sound file"), None);
+        let sent = history.records(1..=2, 0).expect("a sound file");
+        let purged = StoredVersion::Purged(version(1).summary().purged().into());
+        assert_eq!(
+            Vec::from_iter(sent.iter().filter_map(|it| VersionBytes::decode(&it.bytes))),
+            [StoredVersion::Whole(version(2)), purged]
+        );
     }
 }

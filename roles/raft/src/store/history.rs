@@ -70,14 +70,31 @@ pub struct VersionBytes {
     pub bytes: Vec<u8>,
 }
 
+/// A purged version is sent as one record: this byte, which begins no zstd frame, and its summary row.
+const PURGED_MARK: u8 = 0;
+
+/// What the history has of a version.
+#[derive(Debug, PartialEq)]
+pub enum StoredVersion {
+    Whole(ConfigVersion),
+    Purged(Box<VersionSummary>),
+}
+
 impl VersionBytes {
     /// Decodes the bytes of all records of a version.
-    pub fn decode(joined: &[u8]) -> Option<ConfigVersion> {
-        let mut encoded = Vec::new();
-        let decoder = zstd::Decoder::with_buffer(joined).ok()?;
-        decoder.take(limits::CONFIG_VERSION_BYTES_MAX as u64).read_to_end(&mut encoded).ok()?;
-        decode(&encoded)
+    pub fn decode(joined: &[u8]) -> Option<StoredVersion> {
+        match joined.strip_prefix(&[PURGED_MARK]) {
+            Some(row) => Some(StoredVersion::Purged(parse_row(row).ok()?.summary.into())),
+            None => decompress(joined).map(StoredVersion::Whole),
+        }
     }
+}
+
+fn decompress(joined: &[u8]) -> Option<ConfigVersion> {
+    let mut encoded = Vec::new();
+    let decoder = zstd::Decoder::with_buffer(joined).ok()?;
+    decoder.take(limits::CONFIG_VERSION_BYTES_MAX as u64).read_to_end(&mut encoded).ok()?;
+    decode(&encoded)
 }
 
 /// What the tables hold.
@@ -111,7 +128,10 @@ fn summary_row(
 }
 
 fn row_of(cipher: &Cipher, id: u64, stored: &[u8]) -> Result<SummaryRow, redb::Error> {
-    let bytes = &*SUMMARIES.open(cipher, &id, stored)?;
+    parse_row(&SUMMARIES.open(cipher, &id, stored)?)
+}
+
+fn parse_row(bytes: &[u8]) -> Result<SummaryRow, redb::Error> {
     let mut row: SummaryRow = decode(bytes).ok_or_else(damaged)?;
     let used = bincode::serialized_size(&row).ok().and_then(|it| usize::try_from(it).ok());
     let rest = used.and_then(|used| bytes.get(used..)).ok_or_else(damaged)?;
@@ -254,7 +274,7 @@ impl HistoryReader {
             let (key, record) = record?;
             joined.extend_from_slice(&VERSIONS.open(&self.cipher, &key.value(), record.value())?);
         }
-        (!joined.is_empty()).then(|| VersionBytes::decode(&joined).ok_or_else(damaged)).transpose()
+        (!joined.is_empty()).then(|| decompress(&joined).ok_or_else(damaged)).transpose()
     }
 
     /// The newest ids below `below` that are missing, although they have not expired here.
@@ -291,21 +311,33 @@ impl HistoryReader {
     ) -> Result<Vec<VersionBytes>, redb::Error> {
         let (mut records, mut bytes) = (Vec::new(), 0);
         for row in self.summaries.range(..=*ids.end())?.rev() {
-            let id = row?.0.value();
+            let (id, row) = row?;
+            let id = id.value();
+            let mut add = |number, is_last, record: Vec<u8>| {
+                bytes += record.len() + size_of::<VersionBytes>();
+                let is_wanted = id >= *ids.start() && bytes <= limits::RAFT_APPEND_BYTES_MAX;
+                records.extend(is_wanted.then_some(VersionBytes {
+                    id,
+                    number,
+                    is_last,
+                    bytes: record,
+                }));
+                is_wanted
+            };
             let first = if id == *ids.end() { number } else { 0 };
             let mut stored = self.versions.range((id, first)..=(id, u32::MAX))?.peekable();
+            if first == 0 && stored.peek().is_none() {
+                let row = SUMMARIES.open(&self.cipher, &id, row.value())?;
+                if !add(0, true, [&[PURGED_MARK], &*row].concat()) {
+                    break;
+                }
+            }
             while let Some(record) = stored.next() {
                 let (key, record) = record?;
-                bytes += record.value().len() + size_of::<VersionBytes>();
-                if id < *ids.start() || bytes > limits::RAFT_APPEND_BYTES_MAX {
+                let record = VERSIONS.open(&self.cipher, &key.value(), record.value())?;
+                if !add(key.value().1, stored.peek().is_none(), record.into_owned()) {
                     return Ok(records);
                 }
-                records.push(VersionBytes {
-                    id,
-                    number: key.value().1,
-                    is_last: stored.peek().is_none(),
-                    bytes: VERSIONS.open(&self.cipher, &key.value(), record.value())?.into_owned(),
-                });
             }
         }
         Ok(records)

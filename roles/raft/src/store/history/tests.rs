@@ -69,7 +69,13 @@ fn versions_are_listed_after_a_restart_and_expire_by_age_and_size() {
     assert_eq!(ids(&mut store, VersionQuery::default()), [8, 7, 6, 5]);
     let bytes_max = reader(&mut store).extent.bytes - 1;
     store.amend_history(1, [], HistoryRetention { bytes_max, ..ALL }).expect("room");
-    store.amend_history(1, [version(2)], HistoryRetention { since_ms: 5, ..ALL }).expect("room");
+    store
+        .amend_history(
+            1,
+            [StoredVersion::Whole(version(2))],
+            HistoryRetention { since_ms: 5, ..ALL },
+        )
+        .expect("room");
     assert_eq!(ids(&mut store, VersionQuery::default()), [8, 7, 6]);
     assert_eq!(reader(&mut store).version(5).ok(), Some(None));
     assert_eq!(reader(&mut store).gap(u64::MAX).ok(), Some(None));
@@ -86,13 +92,16 @@ fn gaps_are_found_and_versions_of_another_past_are_dropped() {
     assert_eq!(gaps, [Some(8..=9), Some(4..=5), Some(1..=1), None]);
     let records = reader(&mut store).records(3..=6, 0).expect("a sound file");
     assert!(
-        records.iter().map(|it| VersionBytes::decode(&it.bytes)).eq([6, 3].map(version).map(Some))
+        records
+            .iter()
+            .map(|it| VersionBytes::decode(&it.bytes))
+            .eq([6, 3].map(version).map(StoredVersion::Whole).map(Some))
     );
 
     save(&mut store, (1, 6), &[]);
     assert_eq!(ids(&mut store, VersionQuery::default()), [6, 3, 2]);
     save(&mut store, (2, 6), &[1]);
-    store.amend_history(1, [version(2)], ALL).expect("room");
+    store.amend_history(1, [StoredVersion::Whole(version(2))], ALL).expect("room");
     assert_eq!(ids(&mut store, VersionQuery::default()), [1]);
 }
 

@@ -6,13 +6,13 @@
 use redb::{ReadableTable, Table, TableDefinition, WriteTransaction};
 use rollcall_io::encryption::Cipher;
 use rollcall_meta_core::cluster_settings::purges::Purges;
-use rollcall_meta_core::config_store::{ConfigVersion, HistoryCursor, VersionSummary};
+use rollcall_meta_core::config_store::{HistoryCursor, VersionSummary};
 use rollcall_meta_core::limits;
 use zstd::bulk::Compressor;
 
 use super::{
-    Bytes, EXTENT_KEY, Extent, HistoryRetention, INDEX, SUMMARIES, SummaryRow, VERSIONS,
-    records_of, row_of, summary_row,
+    Bytes, EXTENT_KEY, Extent, HistoryRetention, INDEX, SUMMARIES, StoredVersion, SummaryRow,
+    VERSIONS, records_of, row_of, summary_row,
 };
 use crate::database::{METADATA, decode, encode};
 
@@ -38,7 +38,7 @@ pub(in crate::store) struct HistoryUpdate<'a> {
 pub(in crate::store) fn write(
     write: &WriteTransaction,
     update: HistoryUpdate<'_>,
-    versions: impl IntoIterator<Item = ConfigVersion>,
+    versions: impl IntoIterator<Item = StoredVersion>,
 ) -> Result<bool, redb::Error> {
     let mut metadata = write.open_table(METADATA)?;
     let stored = metadata.remove(EXTENT_KEY)?.and_then(|it| decode::<Extent>(it.value()));
@@ -69,8 +69,17 @@ pub(in crate::store) fn write(
         surplus: write.open_table(SURPLUS)?,
     };
     tables.truncate(shared_id.unwrap_or_default())?;
-    for version in versions.into_iter().filter(|it| it.id <= last_id) {
-        tables.insert(&version, update.purges.covers(&version.key, version.id))?;
+    for version in versions {
+        let (summary, whole) = match version {
+            StoredVersion::Whole(it) if !update.purges.covers(&it.key, it.id) => {
+                (it.summary(), Some(encode(&it)))
+            }
+            StoredVersion::Whole(it) => (it.summary().purged(), None),
+            StoredVersion::Purged(it) => (it.purged(), None),
+        };
+        if summary.id <= last_id {
+            tables.insert(summary, whole)?;
+        }
     }
     for (key, last_id) in update.purges.iter().filter(|_| update.is_purge_due) {
         tables.purge(&encode(key), last_id)?;
@@ -93,23 +102,25 @@ struct HistoryWriter<'a> {
 }
 
 impl HistoryWriter<'_> {
-    fn insert(&mut self, version: &ConfigVersion, is_purged: bool) -> Result<(), redb::Error> {
-        let id = version.id;
+    /// `whole` is the encoded version, unless it is purged.
+    fn insert(
+        &mut self,
+        summary: VersionSummary,
+        whole: Option<Vec<u8>>,
+    ) -> Result<(), redb::Error> {
+        let id = summary.id;
         if self.retention.bytes_max == 0 {
             return Ok(());
         }
         self.remove(id)?;
-        let (summary, compressed) = match is_purged {
-            true => (version.summary().purged(), Vec::new()),
-            false => (version.summary(), self.compressor.compress(&encode(version))?),
-        };
+        let compressed = whole.map_or(Ok(Vec::new()), |it| self.compressor.compress(&it))?;
         let mut bytes = 0;
         for (number, record) in (0..).zip(compressed.chunks(RECORD_BYTES)) {
             let key = (id, number);
             self.versions.insert(key, &*VERSIONS.seal(self.cipher, &key, record.to_vec()))?;
             bytes += record.len().next_power_of_two();
         }
-        let key = encode(&version.key);
+        let key = encode(&summary.key);
         self.put_summary(&key, summary, bytes)?;
         self.index.insert((&*key, id), ())?;
         self.mark_surplus(&key, id)
