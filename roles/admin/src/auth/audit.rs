@@ -59,11 +59,14 @@ impl AuditLog {
         let limiter = refusals
             .entry(why)
             .or_insert_with(|| LogLimiter::new(REFUSAL_LOG_LINES, REFUSAL_LOG_PERIOD));
+        let (user, object) = (user().unwrap_or_default(), object_of(head));
+        let line = line(Event::Refusal, &user, peer, path, &object, Outcome::Refused);
         if let Some(suppressed) = limiter.allow() {
             let params = truncated(format_params(&Params::from_query(head.uri.query())));
-            let (user, object) = (user().unwrap_or_default(), object_of(head));
-            let line = line(Event::Refusal, &user, peer, path, &object, Outcome::Refused);
             audit!(warn, line, role = role.as_str(), %method, path, asked = params, %peer, status, why, unsaid = suppressed, "HTTP request refused");
+        } else if !user.is_empty() {
+            // One caller must not hide the refusals of another.
+            line.log_once(&object);
         }
     }
 }

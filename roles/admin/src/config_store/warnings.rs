@@ -75,7 +75,7 @@ pub fn of_content(entry: &ConfigEntry) -> impl Iterator<Item = &'static str> {
 fn of_syntax(entries: &[Arc<ConfigEntry>], time_max: Duration) -> Vec<String> {
     let (began, mut entries, mut warnings) = (Instant::now(), entries.iter(), Vec::new());
     for entry in entries.by_ref() {
-        warnings.extend(syntax::warning(entry).map(|why| format!("{entry}: {why}")));
+        warnings.extend(syntax::warning(entry).map(|it| format!("{entry}: {}", it.masked(entry))));
         if began.elapsed() >= time_max {
             break;
         }

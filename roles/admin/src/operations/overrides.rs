@@ -127,7 +127,7 @@ pub async fn change_for_client(
         let params = format!("{}&{requested}", describe(service, address));
         let who = format!("{who} over {}", caller.protocol.as_str());
         let why = unknown.map(|it| it.message.as_str());
-        audit_change(AUDIT_ACTION, &params, &who, Some(&caller), why);
+        audit_change(AUDIT_ACTION, &params, &who, Some(caller), why);
     }
     result.map(drop)
 }

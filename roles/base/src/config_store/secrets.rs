@@ -77,7 +77,9 @@ impl Scan<'_> {
     /// The secret that the word at `name` introduces.
     fn secret_after(&mut self, name: Range<usize>) -> Option<Range<usize>> {
         let (text, word) = (self.text, &self.text[name.clone()]);
-        if let Some(password) = url_password(text, name.end) {
+        if let Some(password) =
+            url_password(text, name.end).or_else(|| data_source_password(text, name.end))
+        {
             return Some(password);
         } else if word.starts_with(PEM_LABEL_END) && text[..name.start].ends_with("PRIVATE ") {
             let start = name.start + PEM_LABEL_END.len();
@@ -111,6 +113,15 @@ fn is_given_name(text: &str, start: usize) -> bool {
     let mut field = Vec::from_iter(letters.map(u8::to_ascii_lowercase));
     field.reverse();
     field == b"name" || field.ends_with(b"key")
+}
+
+/// The password in Go's `user:password@tcp(host)`.
+fn data_source_password(text: &str, user_end: usize) -> Option<Range<usize>> {
+    let start = user_end + 1;
+    text[user_end..].starts_with(':').then_some(())?;
+    let rest = &text[start..text.floor_char_boundary(start + LOOKAHEAD_BYTES)];
+    let word = rest.split(|it: char| it.is_ascii_whitespace() || it == '"').next()?;
+    Some(start..start + word.find("@tcp(").or_else(|| word.find("@unix("))?)
 }
 
 /// The password in `scheme://user:password@host`, or in Oracle's `thin:user/password@host`.

@@ -126,15 +126,8 @@ fn syntax_notice(
     disclosure: &Disclosure,
 ) -> Option<Markup> {
     let warning = syntax::warning(entry)?;
-    // The reason may quote the line.
-    let has_secret = |line: usize| {
-        let shown = disclosure.shown(aes::text_of(entry));
-        shown.lines().nth(line.saturating_sub(1)).is_some_and(|it| it.contains(MASK))
-    };
-    let reason = match warning.line.filter(|it| has_secret(*it)) {
-        Some(line) => html! { (sentence!("secrets.syntax", line = line)) },
-        None => html! { (message(&warning)) },
-    };
+    let warning = if disclosure.is_masked() { warning.masked(entry) } else { warning };
+    let reason = message(&warning);
     let link = warning.line.and_then(|line| match target {
         LineTarget::Nowhere => None,
         LineTarget::Editor => Some(("#text".to_owned(), line)),

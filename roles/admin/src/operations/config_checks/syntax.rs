@@ -9,8 +9,8 @@ mod yaml;
 
 use std::{fmt, thread};
 
-use rollcall_base::config_store::aes;
 use rollcall_base::config_store::kind::inferred_kind;
+use rollcall_base::config_store::{aes, secrets};
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::ConfigEntry;
 use rollcall_protocol::encoding::saved_text::BYTE_ORDER_MARK;
@@ -34,6 +34,23 @@ pub struct SyntaxWarning {
     text: String,
     /// The line of the error, from 1. `None` if the content was not checked.
     pub line: Option<usize>,
+}
+
+impl SyntaxWarning {
+    /// Drops the reason if it may quote a secret of the entry's line.
+    #[must_use]
+    pub fn masked(self, entry: &ConfigEntry) -> Self {
+        let shown = secrets::replace(&aes::text_of(entry), |_| secrets::MASK.to_owned());
+        let has_secret = |line: &usize| {
+            shown.lines().nth(line.saturating_sub(1)).is_some_and(|it| it.contains(secrets::MASK))
+        };
+        let hidden = |line| {
+            format!(
+                "Line {line} has a syntax error. The reason is hidden, because it may quote a secret."
+            )
+        };
+        Self { text: self.line.filter(has_secret).map_or(self.text, hidden), line: self.line }
+    }
 }
 
 impl fmt::Display for SyntaxWarning {

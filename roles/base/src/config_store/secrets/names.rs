@@ -25,9 +25,17 @@ pub(super) fn is_secret_name(name: &str) -> bool {
     let lower = name.to_ascii_lowercase();
     is_credential(name)
         || ends_in(&LAST_WORDS)
+        || words
+            .last()
+            .is_some_and(|it| it.ends_with("pass") && !["bypass", "compass"].contains(&it.as_str()))
         || (words.len() > 1 && ends_in(&["key"]))
         || words.iter().any(|it| STRONG_WORDS.contains(&it.as_str()))
         || PARTS.iter().any(|it| lower.contains(it))
+}
+
+/// Whether all that is nested under a name is secret.
+pub(super) fn is_collection(name: &str) -> bool {
+    words(name).last().is_some_and(|it| it == "passwords" || it == "secrets")
 }
 
 /// The words of `db.old-password2` or `oldPassword`, in lower case.

@@ -31,6 +31,8 @@ fn properties_and_variables_are_masked() {
         "passwords[0]=«x»\npassword.orders=«y»\naccessKeySecret=«z»\n数据库密码=«密»",
         "password=«{cipher}AQB»\nsecret=«${SECRET:default}»\npwd=«[x]y»\ntoken=«=x»",
         "-Ddb.password=«x»",
+        "dsn=root:«a:b»@tcp(db:3306)/shop\ndbpass=«x»\nbypass=cache",
+        "command=mysql --password «x» --user sa",
     ]);
 }
 
@@ -41,6 +43,7 @@ fn yaml_is_masked() {
         "private-key: |\n  «one: 1»\n\n  «two»\nnext: 1",
         "password:\n  «hunter2»\ntoken:\n  ttl: 5\n  secret: «x»",
         "secrets:\n«- a»\n«- b»\nnext: 1",
+        "passwords:\n  «orders: x»\n  «billing: y»\nnext: 1",
         "- password: «x»\n  user: sa",
         "password: «long»\n  «folded»\nnext: 1",
         "env:\n- name: DB_PASSWORD\n  value: «x»\n- name: PORT\n  value: 80",
@@ -53,6 +56,7 @@ fn json_toml_and_xml_are_masked() {
     assert_masks(&[
         r#"{"user":"sa","password":"«a\"b»","pin":«1234»,"credentials":{"token":"«x»"},"n":1}"#,
         "{\n  \"secrets\": [«\"a]\", \"b\"»],\n  \"name\": \"password\", \"value\": \"«x»\"\n}",
+        r#"{"passwords":{«"orders":"x"»},"n":1}"#,
         r#"{"nested":"{\"password\":\"«x»\",\"user\":\"sa\"}"}"#,
         "[db]\npassword = \"\"\"\n«one»\n«two»\"\"\"\nuser = \"sa\"",
         "<db password=\"«x»\" user=\"sa\"><password>«y»</password><a:secret t=\"1\">«z»</a:secret></db>",

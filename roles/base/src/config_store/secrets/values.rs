@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::end_before;
-use super::names::is_name_byte;
+use super::names::{is_collection, is_name_byte};
 
 const BLANKS: [char; 2] = [' ', '\t'];
 const BREAKS: [char; 2] = ['\r', '\n'];
@@ -33,8 +33,14 @@ pub(super) fn value_after(text: &str, name: Range<usize>, line: Line) -> Option<
     let separated = without_index(unquoted).trim_start_matches(BLANKS);
     let starts_line = name.start <= line.text_start;
     let Some(value) = separated.strip_prefix([':', '=']) else {
-        // Properties may separate the value with a blank alone.
         let start = text.len() - separated.len();
+        if text[name.clone()].starts_with("--")
+            && rest.starts_with(BLANKS)
+            && !separated.starts_with('-')
+        {
+            return delimited(text, start, &BLANKS, 0);
+        }
+        // Properties may separate the value with a blank alone.
         let value = (starts_line && rest.starts_with(BLANKS)).then(|| start..line_end(text, start));
         return value.filter(|it| !text[it.clone()].trim_ascii().contains(BLANKS));
     };
@@ -46,7 +52,14 @@ pub(super) fn value_after(text: &str, name: Range<usize>, line: Line) -> Option<
         &[]
     };
     let start = text.len() - value.trim_start_matches(BLANKS).len();
-    delimited(text, start, ends, name.start.saturating_sub(line.start))
+    let (column, value) = (name.start.saturating_sub(line.start), &text[start..]);
+    match is_collection(&text[name]) {
+        true if value.starts_with('{') => Some(start + 1..end_before(text, start, "}")),
+        true if value.starts_with(BREAKS) => {
+            Some(start..indented_end(text, start, column, true, true))
+        }
+        _ => delimited(text, start, ends, column),
+    }
 }
 
 /// Whether `<` or `<prefix:` precedes a name.
