@@ -154,7 +154,7 @@ fn unauthenticated_peers_are_refused_counted_and_logged_while_other_links_stay_u
         has_logged(&other_name, on, "the peer belongs to another cluster")
             && has_logged(&other_secret, on, "the cluster secrets differ")
     });
-    assert!(refused(&other_secret, "peer", "secret") >= 1);
+    assert!(refused(&other_secret, "us", "secret") >= 1);
     wait_until_linked(&nodes);
     for node in &nodes {
         assert_eq!(node.metric("rollcall_cluster_nodes"), 3);
@@ -216,11 +216,11 @@ fn all_links_use_tls(nodes: &[Rollcall]) -> bool {
 }
 
 #[test]
-fn a_cluster_switches_to_tls_node_by_node_and_then_refuses_plaintext_peers() {
+fn a_cluster_switches_to_certificates_node_by_node_and_then_refuses_peers_without_one() {
     let certificates = Certificates::of("prod");
     let cluster = Cluster::new();
     let mut nodes = all(&cluster);
-    assert!(!all_links_use_tls(&nodes));
+    assert!(all_links_use_tls(&nodes));
     for index in 0..3 {
         // Each node gets its own certificate.
         let name = format!("n{index}");

@@ -16,7 +16,7 @@ const TOKEN: &str = "a-token-nobody-guesses";
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
 /// Every command that uses the admin API. `SELF` stands for the address of the server under test, and other words in capitals for the files that `run` writes.
-const ADMIN_COMMANDS: [&str; 77] = [
+const ADMIN_COMMANDS: [&str; 79] = [
     "status",
     "status --json",
     "status --wait 0",
@@ -73,6 +73,7 @@ const ADMIN_COMMANDS: [&str; 77] = [
     "config history",
     "config diff a",
     "config rollback a",
+    "config purge a",
     "config listeners a",
     "config gray start a 1 --ips 127.0.0.1",
     "config gray status a",
@@ -94,6 +95,7 @@ const ADMIN_COMMANDS: [&str; 77] = [
     "config export a.zip",
     "config import EXPORT",
     "config sync --from SELF --namespace prod",
+    "watch configs --once --state state.json",
 ];
 /// Every command that inspects a session.
 const SESSION_COMMANDS: [&str; 3] = ["show shop", "clients", "who 127.0.0.1"];

@@ -21,12 +21,12 @@ fn an_upgrade_with_keys_leaves_no_plain_text_and_ends_plaintext_links() {
     use_marker(&nodes, Some(TOKEN));
     assert!(contains(&tap.take(), MARKER) && !traces(&nodes, MARKER).is_empty());
 
-    for index in 0..nodes.len() {
-        assert!(nodes[index].stop().success());
-        keys.set(&mut nodes[index].options, Some(index), None);
-        nodes[index].restart_with_binary(program::binary());
-        run(&nodes[index], "status --wait 120");
-        run(&nodes[index], &format!("config set mixed{index} password:{MARKER}"));
+    for (index, node) in nodes.iter_mut().enumerate() {
+        assert!(node.stop().success());
+        keys.set(&mut node.options, Some(index), None);
+        node.restart_with_binary(program::binary());
+        run(node, "status --wait 120");
+        run(node, &format!("config set mixed{index} password:{MARKER}"));
     }
     eventually("the upgrade has ended", || {
         nodes.iter().all(|it| !it.logged("links without encryption are refused").is_empty())

@@ -130,7 +130,7 @@ pub enum TlsMismatch {
     LocalHasNone,
     /// The peer has closed a connection that asked for TLS with the cluster secret.
     #[error(
-        "the peer closed the connection during the TLS handshake: it may be stopping, run release 0.13.0, require certificates, or have no cluster secret; see its log"
+        "the peer closed the connection during the TLS handshake: it may be stopping, run release 0.13.0 or earlier, require certificates, or have no cluster secret; see its log"
     )]
     SecretDeclined,
     /// Both nodes support TLS with the cluster secret, but the connection has none.

@@ -142,13 +142,19 @@ fn a_majority_of_empty_nodes_founds_no_cluster_beside_an_older_node() {
 fn a_stray_old_node_prevents_neither_a_restart_nor_a_join() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
+    eventually("each node knows that no older one is left", || {
+        nodes.iter().all(|it| !it.logged("links without encryption are refused").is_empty())
+    });
     nodes.iter_mut().for_each(Rollcall::kill_now);
     listen_as_old_node(cluster.peer_addresses[2], OLDER[2]);
 
     restart_all(&mut nodes[..2]);
     let _guest = Rollcall::with(cluster.non_meta_options("guest"));
 
-    wait_for_remedy(&nodes[0], "no protocol version in common");
+    // The cluster no longer dials without TLS, so it cannot learn the versions of that node.
+    eventually("the node logs the likely cause", || {
+        nodes[0].log().iter().any(|line| line.contains("run release 0.13.0 or earlier"))
+    });
 }
 
 #[test]

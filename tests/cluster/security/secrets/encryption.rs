@@ -75,11 +75,11 @@ fn one_rolling_restart_turns_encryption_on_changes_the_key_or_turns_it_off() {
     assert_ne!(traces(&nodes, MARKER), NO_TRACE);
 
     for (current, previous) in [(Some(1), None), (Some(2), Some(1)), (None, Some(2))] {
-        for index in 0..nodes.len() {
-            nodes[index].kill();
-            keys.set(&mut nodes[index].options, current, previous);
-            nodes[index].restart();
-            assert_has_marker(&nodes[index]);
+        for node in &mut nodes {
+            node.kill();
+            keys.set(&mut node.options, current, previous);
+            node.restart();
+            assert_has_marker(node);
         }
         assert_eq!(traces(&nodes, MARKER).is_empty(), current.is_some());
         eventually("status shows the keys", || {
