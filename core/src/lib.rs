@@ -35,11 +35,15 @@ pub mod session;
 
 pub mod data;
 
+pub mod fuzzy_watch;
+
 // What the roles report to operators.
 pub mod query;
 
 // What the front ends decide.
 pub mod dns;
+
+pub mod ai_registry;
 
 pub mod config_store;
 

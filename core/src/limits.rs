@@ -9,6 +9,7 @@ mod config_store_api;
 mod data;
 mod leases;
 mod migration;
+mod nacos_3;
 mod persistent;
 mod session;
 
@@ -21,6 +22,7 @@ pub use config_store_api::*;
 pub use data::*;
 pub use leases::*;
 pub use migration::*;
+pub use nacos_3::*;
 pub use persistent::*;
 pub use session::*;
 

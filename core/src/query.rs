@@ -151,6 +151,8 @@ pub enum Query {
     Failovers(Option<DataInfoId>, PageCursor),
     /// The state of each followed data center. Returns [`QueryResult::Centers`].
     Centers,
+    /// The services that have appeared or left since a position. Returns [`QueryResult::NameChanges`].
+    NameChanges(Option<u64>),
 }
 
 /// A one-time operator command for the cores of this node. It is not stored.
@@ -328,6 +330,8 @@ pub enum QueryResult {
     Failovers(ResultPage<FailoverRow>),
     /// For [`Query::Centers`].
     Centers(Vec<centers::CenterReport>),
+    /// For [`Query::NameChanges`]. `None` as for [`Self::Names`].
+    NameChanges(Option<names::CoreChanges>),
 }
 
 /// A service whose consumers get the instances of another data center.

@@ -5,11 +5,9 @@
 //!
 //! The front end also gives these answers:
 //!
-//! - An unsupported `XRequest` gets a failed `XResponse` with code 501, even if the type is unknown. Only
-//!   `BatchAgentEndpointRequest` gets `AgentEndpointResponse`.
-//! - The server's abilities name all six of Java 3.2.1, which sends MCP and agent calls unless their ability is
-//!   `false`. Prompts have no ability.
-//! - An HTTP request for the AI registry gets 501. After 404, Java takes a prompt for absent and keeps polling it.
+//! - An unsupported `XRequest` gets a failed `XResponse` with code 501, even if the type is unknown.
+//! - The server's abilities name all six of Java 3.2.1, which tries some features unless their ability is `false`.
+//! - An HTTP request for a missing part of the AI registry gets 501. After 404, Java takes a skill for absent and keeps polling it.
 //! - Calls without a stream first wait up to 200 ms for it. The first refusal ends all waiting, because the
 //!   reconnect of Python cancels the calls of the old connection, 100 ms or more after it starts.
 //! - For Go and Python, the push follows the response to a subscription after about a second, with a higher
@@ -42,7 +40,7 @@ pub fn refused(sdk: Sdk, call: CallType, kind: RefusalKind) -> Failure {
         // Go falls back on its local copy only after `ErrorResponse`.
         CallType::Config(ConfigResponseKind::Query) => matches!(sdk, Sdk::Go(_)),
         // A write may still take effect, so it must not be repeated. All SDKs repeat a listen anyway.
-        CallType::Config(_) => false,
+        CallType::Config(_) | CallType::Ai(_) | CallType::Watch(_) => false,
         // A limit can last. Java and Python retry on a timer, which spares their other calls.
         CallType::Instance | CallType::BatchInstance | CallType::Subscribe
             if kind == RefusalKind::Busy =>
@@ -72,7 +70,9 @@ pub fn may_shed(sdk: Sdk, call: CallType) -> bool {
         CallType::ServiceList | CallType::Check => false,
         // Its refusal would be an `ErrorResponse`, which suspends the other calls.
         CallType::Unknown => false,
-        CallType::Query | CallType::Config(_) => true,
+        // A starter releases and registers only once, and the Python wrapper takes a failed query for an absent server.
+        CallType::Ai(_) => false,
+        CallType::Query | CallType::Config(_) | CallType::Watch(_) => true,
     }
 }
 

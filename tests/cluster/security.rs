@@ -6,7 +6,7 @@ mod admin_ports;
 mod client_certificates;
 mod ended_credentials;
 mod guards;
-mod members;
+pub(crate) mod members;
 mod proxies;
 mod secrets;
 mod tls;

@@ -250,7 +250,7 @@ impl NacosGrpcClient {
         });
     }
 
-    /// Waits for the next `ConfigChangeNotifyRequest`, which is not acknowledged in the background.
+    /// Waits for the next `ConfigChangeNotifyRequest` or message of a fuzzy watch, which is not acknowledged in the background.
     /// Returns `None` once the connection has ended.
     pub fn next_notification(&self) -> Option<Json> {
         receive(&self.notifications)
@@ -331,7 +331,7 @@ impl Reader {
         if request.get("serverIp").is_some() {
             return drop(self.resets.send(request));
         }
-        if request["module"] == "config" {
+        if request["module"] == "config" || request.get("syncType").is_some() {
             return drop(self.notifications.send(request));
         }
         let list = request.get_mut("serviceInfo").map(Json::take);

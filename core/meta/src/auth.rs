@@ -48,7 +48,7 @@ use rollcall_protocol::sofa::signer::keyed_mac;
 
 pub use crate::permissions::{
     ANONYMOUS, AccessRole, AccessRoles, AdminRole, ImportState, NacosPermission, Pattern,
-    PatternSet, Permission, RolePermissions, UserPatterns, is_access_id,
+    PatternSet, Permission, RolePermissions, UserPatterns, encode_agent_name, is_access_id,
 };
 pub use effective::EffectiveKey;
 pub use late_logins::{LateLogins, LoginLink};

@@ -14,7 +14,7 @@ use rollcall_protocol::model::names::DataInfoId;
 pub use admin_role::AdminRole;
 pub use pattern::Pattern;
 pub use role::{AccessRole, AccessRoles, NacosPermission, PatternSet, RolePermissions};
-pub use user_patterns::UserPatterns;
+pub use user_patterns::{UserPatterns, encode_agent_name};
 
 /// The key name for clients without credentials. It can have permissions like any other key.
 pub const ANONYMOUS: &str = "anonymous";

@@ -4,6 +4,7 @@
 //! string (see [`instance`]). Nacos and SOFARegistry clients therefore find each other under the
 //! same names, and the rest of the registry does not distinguish them.
 
+pub mod ai;
 pub mod batch;
 pub mod config_store;
 pub mod context_path;
@@ -14,6 +15,7 @@ mod edit;
 mod envelope;
 pub mod failure;
 pub mod form;
+pub mod fuzzy_watch;
 pub mod instance;
 mod json_reader;
 pub mod metadata;

@@ -2,6 +2,8 @@
 //!
 //! The first listing creates it. A change only marks its service, and the next listing looks at the marked ones.
 
+mod log;
+
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Bound;
@@ -15,7 +17,9 @@ use slab::Slab;
 use super::datum::Datum;
 use super::marks::DatumMarks;
 use crate::limits;
-use crate::query::names::{ByName, NamePage, NameQuery, ServiceContent};
+use crate::query::names::{ByName, CoreChanges, NamePage, NameQuery, ServiceContent};
+
+use log::NameLog;
 
 /// A namespace, or a group in it.
 type Scope = (String, Option<String>);
@@ -27,6 +31,8 @@ pub(super) struct Directory {
     names: BTreeMap<ByName, ServiceContent>,
     counts: BTreeMap<Scope, BTreeMap<(Option<Slot>, ServiceContent), usize>>,
     pub(super) changed: DatumMarks,
+    /// `None` until a reader follows the changes.
+    log: Option<NameLog>,
 }
 
 impl Directory {
@@ -54,6 +60,9 @@ impl Directory {
         };
         if previous == content {
             return;
+        }
+        if let Some(log) = self.log.as_mut().filter(|_| previous.is_some() != content.is_some()) {
+            log.push(id);
         }
         let slot = self.slot_of(id);
         for group in [None, Some(id.group().to_owned())] {
@@ -115,6 +124,20 @@ impl Directory {
             }
         }
         Some(page)
+    }
+
+    /// Logs the changes from the first time that the directory is up to date.
+    pub(super) fn start_log(&mut self) {
+        if self.changed.is_empty() {
+            self.log.get_or_insert_default();
+        }
+    }
+
+    /// Returns `None` unless the directory is up to date.
+    pub(super) fn changes(&self, after: Option<u64>) -> Option<CoreChanges> {
+        let log = self.log.as_ref().filter(|_| self.changed.is_empty())?;
+        let state = |id: &DataInfoId| (id.clone(), self.names.contains_key(&ByName(id.clone())));
+        Some((log.position, after.and_then(|it| log.after(it)).map(|it| it.map(state).collect())))
     }
 
     fn slot_of(&self, id: &DataInfoId) -> Option<Slot> {

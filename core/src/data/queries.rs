@@ -24,7 +24,8 @@ impl Data {
     /// Prepares the index that a query is about to use.
     pub fn index_for(&mut self, query: &Query) {
         match query {
-            Query::Names(_) => self.state.datums.update_directory(),
+            Query::Names(_) => _ = self.state.datums.update_directory(),
+            Query::NameChanges(_) => self.state.datums.update_directory().start_log(),
             Query::Totals(query) => self.state.datums.update_counters(query.visibility),
             Query::Listed { data_info_id, address: Some(_), .. } => {
                 self.state.datums.index_addresses(data_info_id)
@@ -62,6 +63,9 @@ impl Data {
                 let page = datums.lookups().and_then(|it| it.directory.as_ref()?.page(query));
                 QueryResult::Names(page.map(|it| self.with_pinned_names(it, query)))
             }
+            Query::NameChanges(after) => QueryResult::NameChanges(
+                datums.lookups().and_then(|it| it.directory.as_ref()?.changes(*after)),
+            ),
             Query::Totals(query) => QueryResult::Totals(datums.totals(query)),
             Query::LackingSlots => {
                 QueryResult::LackingSlots(self.cluster.as_ref().map(|it| it.lacking_slots()))

@@ -84,12 +84,13 @@ impl DatumStore {
     }
 
     /// Takes one step toward a directory that is up to date.
-    pub(super) fn update_directory(&mut self) {
+    pub(super) fn update_directory(&mut self) -> &mut Directory {
         let slots = self.slot_count();
         let directory = &mut self.lookups.get_or_insert_default().directory;
+        let directory =
+            directory.get_or_insert_with(|| Directory::new(slots, self.datums.capacity()));
+        directory.update(&self.datums);
         directory
-            .get_or_insert_with(|| Directory::new(slots, self.datums.capacity()))
-            .update(&self.datums);
     }
 
     /// Takes one step toward counters that are up to date.

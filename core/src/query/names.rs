@@ -1,6 +1,7 @@
 //! Queries for the sorted names of services, whose cost follows the page and not the registry.
 
 use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rollcall_cluster::slots::SlotSet;
 use rollcall_protocol::model::names::DataInfoId;
@@ -89,6 +90,37 @@ pub struct NamePage {
     pub names: Vec<ByName>,
     /// Where the page ends, unless it is the last.
     pub end: Option<ByName>,
+}
+
+/// A core's next position, and each changed service with whether it has publishers. `None` after a gap.
+pub type CoreChanges = (u64, Option<Vec<(DataInfoId, bool)>>);
+
+/// Asks for the services that have appeared or left.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NameFollow {
+    /// Those of the previous [`NameChanges`].
+    pub cursors: BTreeMap<u64, u64>,
+    pub instance_ids: BTreeSet<String>,
+}
+
+/// The result of a [`NameFollow`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct NameChanges {
+    /// The position in each log that was read.
+    pub cursors: BTreeMap<u64, u64>,
+    /// Each service, and whether it has publishers now.
+    pub changes: Vec<(DataInfoId, bool)>,
+    /// Whether changes are missing.
+    pub has_gap: bool,
+}
+
+impl NameChanges {
+    /// Adds those of other slots.
+    pub fn merge(&mut self, other: Self) {
+        self.cursors.extend(other.cursors);
+        self.changes.extend(other.changes);
+        self.has_gap |= other.has_gap;
+    }
 }
 
 impl NamePage {

@@ -130,6 +130,9 @@ pub(crate) async fn answer_peer(node: &dyn AdminNode, query: CatalogPeerQuery) -
             query.slots = Some(SlotSet::from_words(words));
             encode(&directory::read_local(node, query).await?)
         }
+        CatalogPeerQuery::NameChanges(follow, slots) => {
+            encode(&crate::queries::scan::name_changes::read_local(node, &follow, slots).await?)
+        }
         CatalogPeerQuery::Totals(query) => encode(&totals::read_local(node, query).await?),
         CatalogPeerQuery::Clients => encode(&clients::local_clients(node).await.ok()?),
     })

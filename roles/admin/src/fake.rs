@@ -321,7 +321,9 @@ impl FakeNode {
         let core = &cores[core.index()];
         match query {
             Query::Counts => QueryResult::Counts(core.counts()),
-            Query::Names(_) | Query::Totals(_) => unreachable!("only the Nacos ports ask this"),
+            Query::Names(_) | Query::NameChanges(_) | Query::Totals(_) => {
+                unreachable!("only the Nacos ports ask this")
+            }
             Query::ConnectionAccess(..) | Query::PollAccess(..) => {
                 QueryResult::Access(ResultPage::last(Vec::new()))
             }

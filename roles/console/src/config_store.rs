@@ -1,5 +1,6 @@
 //! The pages that list, show and delete config entries.
 
+pub mod ai;
 mod batch;
 mod comparison;
 pub mod copy;
@@ -121,6 +122,7 @@ fn list_links(context: &PageContext<'_>, search: &ConfigSearch<'_>) -> Markup {
         @if context.configs.has_any(Permission::ReadConfig) {
             a href=(paths::CONFIG_HISTORY) { (text("common.recent_changes")) }
             a href=(link(paths::CONFIG_HISTORY, &[("named", search.named), ("deleted", "true")])) { (text("entries.deleted")) }
+            a href=(paths::CONFIGS_AI) { (text("ai.title")) }
         }
         @if context.configs.has_any(Permission::ProposeConfig) && !context.credential.is_empty() {
             a href=(paths::CONFIGS_DRAFTS) { (text("entries.drafts")) }

@@ -40,6 +40,7 @@ pub const CONFIG_GRAY_WIDEN: &str = "/console/config/gray/widen";
 pub const CONFIG_GRAY_PROMOTE: &str = "/console/config/gray/promote";
 /// The confirmation page, and the target of its form.
 pub const CONFIG_GRAY_STOP: &str = "/console/config/gray/stop";
+pub const CONFIGS_AI: &str = "/console/configs/ai";
 pub const CONFIGS_DRAFTS: &str = "/console/configs/drafts";
 pub const CONFIG_DRAFT: &str = "/console/config/draft";
 /// A POST of the editor's form shows what its draft would change.

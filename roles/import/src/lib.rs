@@ -29,6 +29,7 @@ mod sync;
 mod tally;
 mod target;
 mod tokens;
+mod unsupported;
 mod users;
 mod values;
 mod verify;

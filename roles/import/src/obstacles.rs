@@ -6,7 +6,7 @@ use rollcall_meta_core::auth;
 
 use super::catalog::NacosCatalog;
 use super::job::ImportJob;
-use super::{Fallible, tokens};
+use super::{Fallible, tokens, unsupported};
 
 const FROZEN: &str = "pushEnabled is false in Nacos, which freezes the health, offline states, weights and metadata in its lists; \
                       set it to true, and stop the UDP pushes with the switch pushVersion";
@@ -25,7 +25,9 @@ pub(super) fn all(job: &ImportJob<'_>, catalog: &NacosCatalog) -> Vec<String> {
         checked("the health of Rollcall", of_cluster(job)),
         checked("the memory budget", of_memory(job)),
     ];
-    found.into_iter().flatten().collect()
+    let lacking = unsupported::find(job)
+        .unwrap_or_else(|error| vec![format!("cannot check the features of Nacos 3: {error}")]);
+    found.into_iter().flatten().chain(lacking).collect()
 }
 
 /// Why Rollcall may refuse the tokens that running clients have from Nacos.

@@ -50,11 +50,19 @@ pub(super) enum NacosRoute {
     Users,
     Roles,
     Permissions,
+    /// The gRPC connections of one node.
+    Connections,
+    McpServers,
+    Agents,
+    Prompts,
+    Skills,
+    AgentSpecs,
 }
 
 impl NacosRoute {
     /// The path below the context path, if that API has one.
     pub(super) fn path(self, api: SourceApi) -> Option<&'static str> {
+        let only_v3 = |path| (api == SourceApi::V3).then_some(path);
         let (v1, v3) = match self {
             Self::State => ("v1/console/server/state", Some("v3/admin/core/state")),
             Self::Namespaces => ("v1/console/namespaces", Some("v3/admin/core/namespace/list")),
@@ -71,7 +79,13 @@ impl NacosRoute {
             Self::EntrySearch => ("v1/cs/configs", Some("v3/admin/cs/config/list")),
             Self::Entry => ("v1/cs/configs", Some("v3/admin/cs/config")),
             Self::Beta => ("v1/cs/configs", Some("v3/admin/cs/config/beta")),
-            Self::Tagged => return (api == SourceApi::V3).then_some("v3/admin/cs/config/gray"),
+            Self::Tagged => return only_v3("v3/admin/cs/config/gray"),
+            Self::Connections => return only_v3("v3/admin/core/loader/current"),
+            Self::McpServers => return only_v3("v3/admin/ai/mcp/list"),
+            Self::Agents => return only_v3("v3/admin/ai/a2a/list"),
+            Self::Prompts => return only_v3("v3/admin/ai/prompt/list"),
+            Self::Skills => return only_v3("v3/admin/ai/skills/list"),
+            Self::AgentSpecs => return only_v3("v3/admin/ai/agentspecs/list"),
             Self::History => ("v1/cs/history", Some("v3/admin/cs/history/list")),
             Self::HistoryRecord => ("v1/cs/history", Some("v3/admin/cs/history")),
             Self::Users => ("v1/auth/users", Some("v3/auth/user/list")),
@@ -213,7 +227,13 @@ impl NacosRoute {
                 result.is_null()
                     || decode::<EntryVersion>(result).is_ok_and(|it| it.beta_ips.0.is_some())
             }
-            Self::HistoryRecord => result.is_object(),
+            Self::HistoryRecord
+            | Self::Connections
+            | Self::McpServers
+            | Self::Agents
+            | Self::Prompts
+            | Self::Skills
+            | Self::AgentSpecs => result.is_object(),
         }
     }
 }

@@ -31,6 +31,7 @@ use super::auth::ClientAuth;
 use super::cluster_queries::ClusterQueries;
 use super::config_store::{ClientConfigs, ListenerDriver};
 use super::control::ControlClient;
+use super::fuzzy_watch::WatchDriver;
 use super::gateway::Gateway;
 use super::http::HttpApi;
 use super::http_port::HttpPort;
@@ -115,10 +116,13 @@ impl ClientApis {
         let listeners = Rc::new(ListenerDriver::new(gateway.clone()));
         let feed = options.config_feeds[core.index()].clone();
         let configs = ClientConfigs::new(feed, transfer_memory, control.clone(), listeners.clone());
+        let configs = Rc::new(configs);
+        let watchers = Rc::new(WatchDriver::new(gateway.clone(), control.clone(), configs.clone()));
         let probes = InstanceProbes::new(gateway.clone(), control.clone(), options.probe_networks);
         let shared = SharedParts {
-            logins: Rc::new(ConnectionLogins::new(&gateway, listeners.clone())),
-            configs: Rc::new(configs),
+            logins: Rc::new(ConnectionLogins::new(&gateway, listeners.clone(), watchers.clone())),
+            configs,
+            watchers,
             instances: Rc::new(ClientInstances::new(gateway.clone(), control.clone(), visibility)),
             queries: Rc::new(ClusterQueries::new(&auth, control.clone(), visibility, writes)),
             auth,

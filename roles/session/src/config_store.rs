@@ -3,6 +3,7 @@
 //! The store is private to this module. A handler gets an entry only from a method that checks its caller.
 //! Reads use this node's replica, so they need no leader. The control executor carries out writes.
 
+mod ai;
 mod archives;
 mod by_id;
 mod history;
@@ -22,6 +23,7 @@ use rollcall_core::access::{Caller, ConfigGrant};
 use rollcall_core::config_store::{
     self, ChosenVersion, ConfigFilter, ConfigOutcome, ConfigSearch, ListenSelection, ListenStatus,
 };
+use rollcall_core::fuzzy_watch::FuzzyWatchers;
 use rollcall_core::limits;
 use rollcall_io::buffer_budget::reserve_transfer;
 use rollcall_io::clock::Clock;
@@ -160,6 +162,11 @@ impl ClientConfigs {
     /// A stable view of all entries. Check the guard before revealing one.
     fn configs(&self) -> Arc<ConfigStore> {
         Arc::clone(&self.current())
+    }
+
+    /// Gives fuzzy watchers the current names. They check the permissions.
+    pub(crate) fn show_names(&self, watchers: &mut FuzzyWatchers) {
+        watchers.set_configs(&self.configs());
     }
 
     /// The namespace that a client means by an id, which may be an alias.

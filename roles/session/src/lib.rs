@@ -15,6 +15,7 @@ pub mod connections;
 mod control;
 pub mod dns;
 pub mod federation;
+mod fuzzy_watch;
 mod gateway;
 mod http;
 mod http_error;

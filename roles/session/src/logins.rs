@@ -20,6 +20,7 @@ use rollcall_protocol::nacos::credentials::PresentedCredentials;
 
 use crate::auth::{ClientAuth, claim_of, login_credentials};
 use crate::config_store::ListenerDriver;
+use crate::fuzzy_watch::WatchDriver;
 use crate::gateway::{Gateway, GrpcClient};
 
 /// Keeps the registrations and listens of each connection in step with its login.
@@ -27,11 +28,16 @@ pub(crate) struct ConnectionLogins {
     auth: Rc<ClientAuth>,
     gateway: Rc<Gateway>,
     listeners: Rc<ListenerDriver>,
+    watchers: Rc<WatchDriver>,
 }
 
 impl ConnectionLogins {
-    pub(crate) fn new(gateway: &Rc<Gateway>, listeners: Rc<ListenerDriver>) -> Self {
-        Self { auth: Rc::clone(&gateway.auth), gateway: Rc::clone(gateway), listeners }
+    pub(crate) fn new(
+        gateway: &Rc<Gateway>,
+        listeners: Rc<ListenerDriver>,
+        watchers: Rc<WatchDriver>,
+    ) -> Self {
+        Self { auth: Rc::clone(&gateway.auth), gateway: Rc::clone(gateway), listeners, watchers }
     }
 
     /// Records the certificate of a gRPC connection.
@@ -164,12 +170,14 @@ impl ConnectionLogins {
                 self.gateway.update_untimed(|table| table.on_cut_off(connection.id()));
             }
         }
+        self.watchers.update(|table| table.set_keys(guard));
     }
 
     fn set_login(&self, connection: &GrpcClient, guard: &Guard, login: &Arc<Principal>) {
         self.gateway.update_untimed(|table| table.set_login(connection.id(), guard, login));
         let id = ListenerId::Stream(connection.id());
         self.listeners.update(|table| table.set_login(id, guard, login));
+        self.watchers.update(|table| table.set_login(connection.id(), guard, login));
     }
 
     /// The names of a connection's keys. HTTP clients that share an address can have different ones.

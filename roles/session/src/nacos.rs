@@ -1,7 +1,7 @@
 //! The Nacos front end of one core: maps the gRPC and HTTP APIs onto the [`SharedParts`].
 //!
 //! `Nacos` owns the gRPC connections, and routes each request to the handler of its API: `naming`,
-//! `config_store` or `tools`.
+//! `config_store`, `ai` or `tools`.
 //!
 //! ```text
 //! gRPC call ──► gateway ──► Session ──► Answer ──► gRPC response
@@ -12,6 +12,7 @@
 //! instances are leases or persistent instances.
 
 mod admission;
+mod ai;
 mod config_store;
 mod grpc_calls;
 mod http;
@@ -60,10 +61,9 @@ use config_store::ConfigStoreHandler;
 use naming::NamingHandler;
 use tools::ToolHandler;
 
-pub(crate) use config_store::body_bytes_max;
 pub(crate) use http::error_response;
 pub(crate) use operation::NacosOperation;
-pub(crate) use router::allowed_methods;
+pub(crate) use router::{allowed_methods, body_bytes_max};
 
 /// The Nacos clients of one core.
 pub struct Nacos {
@@ -348,12 +348,14 @@ impl grpc::GrpcService for Nacos {
 
     fn on_writable(&self, connection: &GrpcClient) {
         self.shared.configs.resume_config_notifications(connection);
+        self.shared.watchers.on_writable(connection.id());
         self.gateway.update_untimed(|table| table.on_writable(connection.id()));
     }
 
     fn closed(self: &Rc<Self>, connection: &GrpcClient, ended_by: SocketEndedBy) {
         self.end_held_calls(connection);
         self.shared.configs.close_config_listener(connection.id());
+        self.shared.watchers.update(|table| table.close(connection.id()));
         self.gateway.update(|table| table.on_closed(connection.id(), ended_by));
     }
 }

@@ -36,6 +36,11 @@ impl RequestKind {
             NacosRequest::Subscribe { subscribes: true, .. } => Self::Subscribe,
             NacosRequest::Subscribe { .. } => Self::Unsubscribe,
             NacosRequest::Query { .. } | NacosRequest::List { .. } => Self::Query,
+            NacosRequest::Ai(call, _) if call.is_query() => Self::ConfigRead,
+            NacosRequest::Ai(call, _) if call.is_release() => Self::ConfigWrite,
+            NacosRequest::Ai(..) => Self::Publish,
+            NacosRequest::Watch(it) if it.is_cancellation => Self::Unsubscribe,
+            NacosRequest::Watch(_) => Self::Subscribe,
             NacosRequest::Configuration(it) => match ConfigResponseKind::of(&it.action) {
                 ConfigResponseKind::Query => Self::ConfigRead,
                 ConfigResponseKind::Publish | ConfigResponseKind::Remove => Self::ConfigWrite,

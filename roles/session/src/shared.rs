@@ -11,6 +11,7 @@ use crate::admission::SharedAdmission;
 use crate::auth::ClientAuth;
 use crate::cluster_queries::ClusterQueries;
 use crate::config_store::ClientConfigs;
+use crate::fuzzy_watch::WatchDriver;
 use crate::gateway::Gateway;
 use crate::instances::ClientInstances;
 use crate::logins::ConnectionLogins;
@@ -27,6 +28,7 @@ pub struct SharedParts {
     pub(crate) gateway: Rc<Gateway>,
     pub(crate) logins: Rc<ConnectionLogins>,
     pub(crate) configs: Rc<ClientConfigs>,
+    pub(crate) watchers: Rc<WatchDriver>,
     pub(crate) instances: Rc<ClientInstances>,
     pub(crate) queries: Rc<ClusterQueries>,
 }

@@ -231,7 +231,7 @@ fn assert_unsupported_features_are_refused(api: &mut Api) {
     for (kind, fields, feature) in [
         ("ConfigPublishRequest", json!({"additionMap": "hunter3"}), "malformed"),
         ("ConfigPublishRequest", tagged, "invalid tag"),
-        ("ConfigFuzzyWatchRequest", json!({}), "FuzzyWatch"),
+        ("ConfigFuzzyWatchRequest", json!({}), "groupKeyPattern"),
         ("ConfigRemoveRequest", json!({"tag": "a/b"}), "invalid tag"),
     ] {
         let response = api.call(kind, "a", fields);

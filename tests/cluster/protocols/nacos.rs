@@ -1,8 +1,10 @@
 //! The Nacos HTTP APIs and the gRPC port, with raw clients.
 
+mod ai_registry;
 mod client;
 mod fields;
 mod forms;
+mod fuzzy_watch;
 mod grpc_port;
 mod heartbeats;
 mod operators;

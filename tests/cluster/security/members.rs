@@ -28,13 +28,13 @@ fn team(nodes: &[Rollcall], name: &str) -> Key {
 }
 
 /// A browser that has signed in.
-pub(super) struct Browser<'a> {
+pub(crate) struct Browser<'a> {
     node: &'a Rollcall,
     headers: String,
 }
 
 impl<'a> Browser<'a> {
-    pub(super) fn sign_in(node: &'a Rollcall, key: &Key) -> Self {
+    pub(crate) fn sign_in(node: &'a Rollcall, key: &Key) -> Self {
         let origin = node.addresses.meta;
         let headers = format!(
             "Origin: http://{origin}\r\nContent-Type: application/x-www-form-urlencoded\r\n"
@@ -47,7 +47,7 @@ impl<'a> Browser<'a> {
         browser
     }
 
-    pub(super) fn get(&self, path: &str) -> Reply {
+    pub(crate) fn get(&self, path: &str) -> Reply {
         http::send(self.node.addresses.meta, "GET", path, &self.headers, "")
     }
 

@@ -14,7 +14,7 @@ fn each_unsupported_call_of_java_fails_as_not_implemented() {
     let output = java.arg(node.nacos().to_string()).output().expect("Java runs");
 
     let printed = String::from_utf8_lossy(&output.stdout);
-    for call in ["prompt", "agent", "mcp", "subscription", "skill", "lock", "http-subscription"] {
+    for call in ["skill", "lock"] {
         let start = format!("{call} 501 ");
         assert!(printed.lines().any(|line| line.starts_with(&start)), "{call}: {output:?}");
     }

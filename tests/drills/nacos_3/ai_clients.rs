@@ -8,6 +8,7 @@ use serde_json::{Value as Json, json};
 use super::site::{Site, VERSION, wait_for_agent, wait_for_server, with_endpoint};
 
 const SDKS: [ClientKind; 2] = [ClientKind::NacosAi, ClientKind::NacosPythonAi];
+const LABELS: &str = "label-version-mapping.json";
 const PROMPT: &str = "greeting";
 
 #[test]
@@ -20,15 +21,18 @@ fn sdks_follow_a_prompt_by_default_by_version_and_by_label() {
         sdk.command("follow_prompt", json!({"name": "stable", "key": PROMPT, "label": "stable"}));
     }
 
-    publish(&site, &prompt("1.0.0", "Hello"));
+    publish(&site, "json", &prompt("1.0.0", "Hello"));
     receive(&mut sdks, &[("default", "Hello"), ("pinned", "Hello")]);
 
-    let versions = [prompt("1.0.0", "Hello"), prompt("2.0.0", "Welcome")];
-    publish(&site, &json!({"labels": {"stable": "1.0.0"}, "versions": versions}));
+    publish(&site, "1.0.0.json", &prompt("1.0.0", "Hello"));
+    publish(&site, "json", &prompt("2.0.0", "Welcome"));
+    publish(&site, LABELS, &json!({"labels": {"stable": "1.0.0"}}));
     receive(&mut sdks, &[("default", "Welcome"), ("stable", "Hello")]);
 
-    let versions = [prompt("1.0.0", "Hi"), prompt("2.0.0", "Welcome"), prompt("3.0.0", "Hey")];
-    publish(&site, &json!({"labels": {"stable": "2.0.0"}, "versions": versions}));
+    publish(&site, "2.0.0.json", &prompt("2.0.0", "Welcome"));
+    publish(&site, LABELS, &json!({"labels": {"stable": "2.0.0"}}));
+    publish(&site, "1.0.0.json", &prompt("1.0.0", "Hi"));
+    publish(&site, "json", &prompt("3.0.0", "Hey"));
     receive(&mut sdks, &[("default", "Hey"), ("pinned", "Hi"), ("stable", "Welcome")]);
 }
 
@@ -61,9 +65,9 @@ fn prompt(version: &str, greeting: &str) -> Json {
     json!({"version": version, "template": template, "variables": variables})
 }
 
-fn publish(site: &Site, content: &Json) {
+fn publish(site: &Site, suffix: &str, content: &Json) {
     let content = encode(&content.to_string());
-    let path = format!("{V1}?dataId={PROMPT}.json&group=nacos-ai-prompt&content={content}");
+    let path = format!("{V1}?dataId={PROMPT}.{suffix}&group=nacos-ai-prompt&content={content}");
     let reply = site.send(0, "POST", &path);
     assert_eq!(reply.status, 200, "{reply:?}");
 }

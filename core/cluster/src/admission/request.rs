@@ -35,6 +35,8 @@ impl WorkClass {
             CallType::Config(ConfigResponseKind::Publish | ConfigResponseKind::Remove) => {
                 Some(Self::StoredWrite)
             }
+            CallType::Ai(call) if call.is_release() => Some(Self::StoredWrite),
+            CallType::Ai(call) if !call.is_query() => Some(Self::Registration),
             _ => Some(Self::Read),
         }
     }

@@ -94,8 +94,23 @@ impl<K: AsRef<AccessKey>> Rights<K> {
     /// Whether the caller has a permission for a config entry.
     #[inline]
     pub fn allows(&self, permission: Permission, key: &ConfigKey) -> bool {
-        let names = [key.data_id(), key.namespace(), key.group()];
+        self.allows_names(permission, [key.data_id(), key.namespace(), key.group()])
+    }
+
+    /// Whether the caller has a permission for a name, a namespace and a group.
+    #[inline]
+    pub fn allows_names(&self, permission: Permission, names: [&str; 3]) -> bool {
         self.allows_where(permission, |it| it.covers_names(names))
+    }
+
+    /// Whether the caller has a permission for a name in the AI registry. Only `*` and a pattern that starts
+    /// with `ai/` stand for those, so that one such as `a*` opens none.
+    pub fn allows_ai(&self, permission: Permission, [name, namespace, group]: [&str; 3]) -> bool {
+        let name = format!("ai/{name}");
+        self.allows_where(permission, |it| {
+            (it.name() == ANY || it.name().starts_with("ai/"))
+                && it.covers_names([&name, namespace, group])
+        })
     }
 
     /// Whether the caller has a permission for something that a namespace can hold.

@@ -150,6 +150,25 @@ impl ConfigStore {
         self.entries.ordinary.iter_from(self.entries.ordinary.seek(|it| it <= key))
     }
 
+    /// Iterates over the entries from this namespace, group and dataId on.
+    pub fn iter_from<'a>(
+        &'a self,
+        start: [&str; 3],
+    ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> + use<'a> {
+        let entries = &self.entries.ordinary;
+        entries.iter_from(entries.seek(|it| [it.namespace(), it.group(), it.data_id()] < start))
+    }
+
+    /// Iterates over the entries of a group, in key order.
+    pub fn iter_group<'a>(
+        &'a self,
+        namespace: &'a str,
+        group: &'a str,
+    ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> {
+        let entries = self.iter_from([namespace, group, ""]);
+        entries.take_while(move |it| (it.key().namespace(), it.key().group()) == (namespace, group))
+    }
+
     /// Merges into some `ordinary` entries, in key order, the first gray version of each entry that
     /// has no ordinary one and whose key follows `after`.
     pub fn merge_gray_only<'a>(

@@ -55,6 +55,11 @@ impl Pattern {
         self.namespace().is_none_or(|part| matches(part, namespace))
     }
 
+    /// Returns the part for the dataId.
+    pub fn name(&self) -> &str {
+        self.0.split(SEPARATOR).next().unwrap_or_default()
+    }
+
     /// Returns the part for the namespace, if there is one.
     pub fn namespace(&self) -> Option<&str> {
         self.0.split(SEPARATOR).nth(1)

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::{Pattern, PatternSet};
 use crate::config_store::DEFAULT_NAMESPACE;
-use rollcall_protocol::model::names::DEFAULT_INSTANCE_ID;
+use rollcall_protocol::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID};
 use serde::Serialize;
 
 /// The patterns of one key, under their names in the admin API.
@@ -40,7 +40,8 @@ impl UserPatterns {
         action: &str,
         is_nacos_3: bool,
     ) -> Result<(), &'static str> {
-        const FORM: &str = "expected NAMESPACE:GROUP: followed by *, naming/NAME or config/NAME";
+        const FORM: &str =
+            "expected NAMESPACE:GROUP: followed by *, naming/NAME, config/NAME or ai/NAME";
         if resource.contains(|it| r"\^$|?+()[]{}#".contains(it)) {
             return Err("patterns support only the wildcard *");
         }
@@ -51,7 +52,7 @@ impl UserPatterns {
             _ => return Err(FORM),
         };
         let (kind, name) = match rest.split_once('/') {
-            Some(parts @ ("naming" | "config" | "*", _)) => parts,
+            Some(parts @ ("naming" | "config" | "ai" | "*", _)) => parts,
             None if rest == "*" => ("*", "*"),
             _ => return Err(FORM),
         };
@@ -78,8 +79,57 @@ impl UserPatterns {
                 patterns.insert(pattern.trim_end_matches("#@#*").to_owned());
             }
         }
+        // Nacos puts all of the AI registry into the default group. A pattern for everything covers it already.
+        let is_ai = kind == "ai" || (kind == "*" && is_nacos_3 && (name, group) != ("*", "*"));
+        if is_ai && Pattern::from(group).covers_names([DEFAULT_GROUP, "", ""]) {
+            self.add_ai(name, [of_services, of_configs], action);
+        }
         Ok(())
     }
+
+    /// Covers the descriptions of a name, and the services of their endpoints.
+    fn add_ai(&mut self, name: &str, [of_services, of_configs]: [&str; 2], action: &str) {
+        let pieces = Vec::from_iter(name.split('*').map(escape_agent_name)).join("*");
+        let mut services = vec![(name.to_owned(), "mcp-endpoints")];
+        if pieces == name {
+            services.push((pieces.clone(), "agent-endpoints"));
+        }
+        if (pieces != name || name.contains('*')) && name != "*" {
+            services.push((format!("{ENCODED_PREFIX}{pieces}"), "agent-endpoints"));
+        }
+        // MCP servers of Spring and Python register there. With a `*`, this would cover Dubbo's services too.
+        if !name.contains('*') {
+            services.push((name.to_owned(), DEFAULT_GROUP));
+        }
+        let services =
+            services.iter().map(|(name, group)| format!("{name}::*#@#{of_services}#@#{group}"));
+        for (its_action, configs, instances) in [
+            ('r', &mut self.read_config, &mut self.subscribe),
+            ('w', &mut self.write_config, &mut self.publish),
+        ] {
+            if action.contains(its_action) {
+                configs.insert(format!("ai/{name}#@#{of_configs}"));
+                instances.extend(services.clone());
+            }
+        }
+    }
+}
+
+const ENCODED_PREFIX: &str = "____:";
+
+/// The form of an agent's name in the names of its config entries and services.
+pub fn encode_agent_name(name: &str) -> String {
+    let escaped = escape_agent_name(name);
+    if escaped == name { escaped } else { format!("{ENCODED_PREFIX}{escaped}") }
+}
+
+fn escape_agent_name(name: &str) -> String {
+    let escaped = name.encode_utf16().map(|unit| {
+        let kept =
+            char::from_u32(unit.into()).filter(|it| it.is_alphabetic() || "-.:".contains(*it));
+        kept.map_or_else(|| format!("_{unit:03}"), String::from)
+    });
+    escaped.collect()
 }
 
 #[cfg(test)]

@@ -3,7 +3,9 @@
 use serde_json::json;
 
 use super::GrpcMessage;
+use super::ai::AiCall;
 use super::config_store::response::ConfigResponseKind;
+use super::fuzzy_watch::WatchKind;
 use super::request::NacosRequest;
 use super::response::failure;
 
@@ -24,6 +26,10 @@ pub enum CallType {
     ServiceList,
     /// A call of the configuration service.
     Config(ConfigResponseKind),
+    /// A call of the AI registry.
+    Ai(AiCall),
+    /// A fuzzy watch.
+    Watch(WatchKind),
     /// A call that Rollcall does not implement, or whose type cannot be read.
     Unknown,
 }
@@ -58,6 +64,8 @@ impl CallType {
             NacosRequest::Subscribe { .. } => Self::Subscribe,
             NacosRequest::Query { .. } => Self::Query,
             NacosRequest::List { .. } => Self::ServiceList,
+            NacosRequest::Ai(call, _) => Self::Ai(*call),
+            NacosRequest::Watch(request) => Self::Watch(request.kind),
             NacosRequest::Configuration(it) => Self::Config(ConfigResponseKind::of(&it.action)),
         }
     }
@@ -76,7 +84,9 @@ impl CallType {
             b"ConfigPublishRequest" => Self::Config(ConfigResponseKind::Publish),
             b"ConfigRemoveRequest" => Self::Config(ConfigResponseKind::Remove),
             b"ConfigBatchListenRequest" => Self::Config(ConfigResponseKind::Listen),
-            _ => Self::Unknown,
+            b"NamingFuzzyWatchRequest" => Self::Watch(WatchKind::Service),
+            b"ConfigFuzzyWatchRequest" => Self::Watch(WatchKind::Config),
+            other => AiCall::named(other).map_or(Self::Unknown, Self::Ai),
         }
     }
 }
@@ -93,6 +103,8 @@ impl Failure {
                 ("ErrorResponse", json!({}))
             }
             (_, CallType::Config(kind)) => return kind.failed(request_id, self.code, message),
+            (_, CallType::Ai(call)) => (call.response_type(), json!({})),
+            (_, CallType::Watch(kind)) => (kind.response_type(), json!({})),
             (_, CallType::Instance) => ("InstanceResponse", json!({})),
             (_, CallType::BatchInstance) => ("BatchInstanceResponse", json!({})),
             (_, CallType::Subscribe) => ("SubscribeServiceResponse", no_list),

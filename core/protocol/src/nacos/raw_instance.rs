@@ -51,6 +51,14 @@ impl RawInstance {
     }
 }
 
+impl Instance {
+    /// A healthy, ephemeral instance without metadata, unless the host is invalid.
+    pub fn at(host: &str, port: u16) -> Result<Self, String> {
+        let raw = RawInstance { ip: Some(host.to_owned()), ..RawInstance::default() };
+        Ok(Self { port, ..Self::try_from(raw)? })
+    }
+}
+
 impl TryFrom<RawInstance> for Instance {
     type Error = String;
 

@@ -11,11 +11,13 @@ use smallvec::SmallVec;
 
 use crate::limits;
 
+use super::ai::{AiCall, AiFields};
 use super::batch::InstanceBatch;
 use super::config_store::ConfigRequest;
 use super::credentials::PresentedCredentials;
 use super::envelope::RequestEnvelope;
 use super::failure::CallType;
+use super::fuzzy_watch::{WatchFields, WatchRequest};
 use super::push_order::PushKind;
 use super::{Instance, NacosService, PersistentInstance, json_reader, split_group, unsupported};
 
@@ -86,6 +88,10 @@ pub enum NacosRequest<'a> {
     },
     /// A request to the Nacos configuration service.
     Configuration(ConfigRequest),
+    /// A request to the AI registry.
+    Ai(AiCall, Box<AiFields>),
+    /// A fuzzy watch of services or config entries.
+    Watch(Box<WatchRequest>),
     /// Lists service names.
     List {
         /// The namespace and group. The name is empty.
@@ -233,7 +239,16 @@ struct ResponseFields<'a> {
 impl<'a> NacosCall<'a> {
     pub fn decode(message: &'a [u8]) -> Result<Self, NacosRequestError> {
         let envelope = RequestEnvelope::read(message).map_err(NacosRequestError::Malformed)?;
-        let (request_id, request) = if envelope.kind.starts_with("Config") {
+        let decoded = Self::decode_usual(&envelope);
+        let (request_id, request) = decoded.or_else(|error| Self::decode_rare(&envelope, error))?;
+        Ok(Self { request_id, credentials: envelope.credentials(), request })
+    }
+
+    #[inline]
+    fn decode_usual(
+        envelope: &RequestEnvelope<'a>,
+    ) -> Result<(String, NacosRequest<'a>), NacosRequestError> {
+        Ok(if envelope.kind.starts_with("Config") {
             let (request_id, request) = decode_config(envelope.kind, envelope.body)
                 .map_err(|it| it.for_type(envelope.kind))?;
             (request_id, NacosRequest::Configuration(request))
@@ -242,8 +257,32 @@ impl<'a> NacosCall<'a> {
                 parse(envelope.body).map_err(|it| it.for_type(envelope.kind))?;
             let request_id = fields.request_id.take().unwrap_or_default();
             (request_id, NacosRequest::from_fields(envelope.kind, &mut fields)?)
+        })
+    }
+
+    /// Tries the calls of Nacos 3 last, so that the others do not pay for them.
+    #[cold]
+    fn decode_rare(
+        envelope: &RequestEnvelope<'a>,
+        error: NacosRequestError,
+    ) -> Result<(String, NacosRequest<'a>), NacosRequestError> {
+        let (request_id, request) = match CallType::named(envelope.kind.as_bytes()) {
+            CallType::Ai(call) => {
+                let mut fields: AiFields =
+                    serde_json::from_slice(envelope.body).map_err(misplaced)?;
+                (fields.request_id.take(), NacosRequest::Ai(call, Box::new(fields)))
+            }
+            CallType::Watch(kind) => {
+                let mut fields: WatchFields =
+                    serde_json::from_slice(envelope.body).map_err(misplaced)?;
+                (
+                    fields.request_id.take(),
+                    NacosRequest::Watch(Box::new(fields.into_request(kind)?)),
+                )
+            }
+            _ => return Err(error),
         };
-        Ok(Self { request_id, credentials: envelope.credentials(), request })
+        Ok((request_id.unwrap_or_default(), request))
     }
 
     /// The type and the id of a call that cannot be decoded, as far as they can be read.
@@ -278,6 +317,8 @@ impl<'a> NacosRequest<'a> {
                 NacosRequest::Query { service: service.into_owned(), clusters, only_healthy }
             }
             Self::Configuration(request) => NacosRequest::Configuration(request),
+            Self::Ai(call, fields) => NacosRequest::Ai(call, fields),
+            Self::Watch(request) => NacosRequest::Watch(request),
             Self::List { group, page } => NacosRequest::List { group, page },
         }
     }
@@ -451,6 +492,11 @@ fn parse<'a, T: Default + Deserialize<'a>>(body: &'a [u8]) -> Result<T, NacosReq
     json_reader::parse(body).map_err(malformed)
 }
 
+/// The parser's own message can quote a description.
+fn misplaced(error: serde_json::Error) -> NacosRequestError {
+    malformed(format_args!("unexpected JSON at line {} column {}", error.line(), error.column()))
+}
+
 fn malformed(error: impl fmt::Display) -> NacosRequestError {
     NacosRequestError::Malformed(error.to_string())
 }
@@ -522,7 +568,7 @@ mod tests {
             ),
             ("BatchInstanceRequest", r#"{"serviceName":"a","type":"remove"}"#, 400),
             ("LockOperationRequest", "{}", 501),
-            ("QueryPromptRequest", r#"{"labels":[]}"#, 501),
+            ("QuerySkillRequest", r#"{"labels":[]}"#, 501),
             ("", "", 501),
         ];
 

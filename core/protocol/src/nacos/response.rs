@@ -64,10 +64,10 @@ const TEXT_CAPACITY: usize = 128;
 /// whose ability is not listed.
 const ABILITIES: [(&str, bool); 6] = [
     ("supportPersistentInstanceByGrpc", true),
-    ("fuzzyWatch", false),
+    ("fuzzyWatch", true),
     ("lock", false),
-    ("mcp", false),
-    ("agent", false),
+    ("mcp", true),
+    ("agent", true),
     ("agentCardV1", false),
 ];
 
@@ -126,6 +126,14 @@ impl NacosResponse {
 /// or `()`.
 pub fn success(kind: &str, request_id: &str, more: &impl Serialize) -> GrpcMessage {
     unshared(kind, &encode_response(request_id, None, more))
+}
+
+/// Like [`success`], with one field whose value is already JSON.
+pub fn success_with(kind: &str, request_id: &str, field: &str, mut json: String) -> GrpcMessage {
+    json.push('}');
+    let text: [&[u8]; 5] =
+        [SUCCESS_BEFORE_ID, &escaped(request_id), b"\",\"", field.as_bytes(), b"\":"];
+    GrpcMessage::joined(kind, &text, json.into())
 }
 
 /// Like [`success`], for a failure with a Nacos error code.

@@ -144,11 +144,14 @@ pub fn hosts(service: &[u8]) -> Option<&[u8]> {
     service[start..].strip_suffix(b"}")
 }
 
-/// The entry with the address and cluster of `instance` in a service from [`standalone`]. Metadata
-/// is decoded as text and not interpreted.
+/// The instances of a service from [`standalone`]. Metadata is decoded as text and not interpreted.
+pub fn parse_hosts(service: &[u8]) -> Option<Vec<NacosHost<'static>>> {
+    serde_json::from_slice(hosts(service)?).ok()
+}
+
+/// The one of them with the address and cluster of `instance`.
 pub fn find_host(service: &[u8], instance: &Instance) -> Option<NacosHost<'static>> {
-    let hosts: Vec<NacosHost<'static>> = serde_json::from_slice(hosts(service)?).ok()?;
-    hosts.into_iter().find(|host| {
+    parse_hosts(service)?.into_iter().find(|host| {
         without_brackets(&host.ip) == instance.ip
             && host.port == instance.port
             && host.cluster_name == instance.cluster

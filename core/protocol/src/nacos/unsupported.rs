@@ -15,12 +15,11 @@ const TYPE_BYTES_MAX: usize = 64;
 /// Why a request type is not supported.
 pub(super) fn reason(request_type: &str) -> &'static str {
     match request_type {
-        "NamingFuzzyWatchRequest" | "ConfigFuzzyWatchRequest" => "Rollcall has no fuzzy watch",
         "LockOperationRequest" => "Rollcall has no distributed locks",
         "ConfigChangeClusterSyncRequest" | "ServerLoaderInfoRequest" | "ServerReloadRequest" => {
             "a Rollcall node cannot join a Nacos cluster"
         }
-        _ => "Rollcall implements only the naming and configuration services of Nacos",
+        _ => "Rollcall does not implement this part of Nacos",
     }
 }
 
@@ -33,13 +32,12 @@ pub fn response(request_type: &str, request_id: &str, message: &str) -> GrpcMess
 fn response_type(request_type: &str) -> Cow<'static, str> {
     let is_name = |it: &&str| (1..=TYPE_BYTES_MAX).contains(&it.len());
     match request_type.strip_suffix("Request").filter(is_name) {
-        Some("BatchAgentEndpoint") => "AgentEndpointResponse".into(),
         Some(name) => format!("{name}Response").into(),
         None => "ErrorResponse".into(),
     }
 }
 
-/// Whether an HTTP path belongs to the AI registry: MCP servers, agents, prompts and skills.
+/// Whether an HTTP path belongs to the AI registry, of which Rollcall serves only a part.
 pub fn is_ai_path(path: &str) -> bool {
     let api = path.strip_prefix("/nacos/v3/").and_then(|it| it.split_once('/'));
     api.is_some_and(|(_, resource)| resource.starts_with("ai/"))

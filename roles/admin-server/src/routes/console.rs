@@ -21,7 +21,7 @@ use rollcall_console::actions::ConsoleAction::{
 };
 use rollcall_console::config_store::draft_page::{self, DraftAction};
 use rollcall_console::config_store::{
-    self, copy, deletion, drafts, editor, export, gray, import, listeners, namespace_list,
+    self, ai, copy, deletion, drafts, editor, export, gray, import, listeners, namespace_list,
     proposal, purge, versions,
 };
 use rollcall_console::{
@@ -96,6 +96,7 @@ fn config_pages() -> Vec<PartialRoute> {
         page(paths::CONFIG_GRAY, Frame::CONFIGS, gray::page).configs(Show),
         page(paths::CONFIG_GRAY_PROMOTE, Frame::CONFIGS, gray::confirm_promotion).configs(Show),
         page(paths::CONFIG_GRAY_STOP, Frame::CONFIGS, gray::confirm_stop).configs(Show),
+        page(paths::CONFIGS_AI, Frame::CONFIGS, ai::page).configs(Show),
         page(paths::CONFIGS_DRAFTS, Frame::CONFIGS, drafts::page).configs(Show),
         page(paths::CONFIG_DRAFT, Frame::CONFIGS, draft_page::page).configs(Show),
     ]

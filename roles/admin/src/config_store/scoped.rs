@@ -11,6 +11,7 @@ use rollcall_base::admin_api::config_store::ClusterListeners;
 use rollcall_base::audit::Event;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
+use rollcall_core::ai_registry::AiView;
 use rollcall_meta_core::auth::{Permission, Rights};
 use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigEntry, ConfigKey, ConfigStore, DEFAULT_NAMESPACE,
@@ -61,6 +62,19 @@ impl ScopedConfigs {
         shares_token_name: bool,
     ) -> Self {
         Self { node, rights, author, shares_token_name, disclosed: RefCell::default() }
+    }
+
+    /// The AI registry of a namespace, as far as the caller may read it.
+    pub fn view_ai<T>(&self, namespace: &str, read: impl FnOnce(&AiView<'_>) -> T) -> T {
+        read(&AiView::new(&self.node.configs(), namespace, &self.rights, &self.author.name))
+    }
+
+    /// The namespaces for [`Self::view_ai`]. A page must name only those in which it finds something.
+    pub fn ai_namespaces(&self) -> Vec<String> {
+        let store = self.node.configs();
+        let readable =
+            store.namespaces().filter(|(it, _)| self.reaches(Permission::ReadConfig, it));
+        readable.map(|(it, _)| it.to_owned()).collect()
     }
 
     /// Records that the response has content of this entry, export or backup.

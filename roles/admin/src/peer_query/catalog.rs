@@ -1,7 +1,7 @@
 //! The queries with which a node collects the Nacos catalog. Their answers are bincode.
 
 use rollcall_cluster::slots::SlotSet;
-use rollcall_core::query::names::NameQuery;
+use rollcall_core::query::names::{NameFollow, NameQuery};
 use rollcall_core::query::totals::TotalsQuery;
 use rollcall_protocol::model::names::DataInfoId;
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,8 @@ pub enum CatalogPeerQuery {
     NamesInBitmap(Vec<u64>, NameQuery),
     /// The numbers of the services and instances that it stores.
     Totals(TotalsQuery),
+    /// The services that have appeared or left, in the slots with these words. From protocol 17.
+    NameChanges(NameFollow, Option<Vec<u64>>),
 }
 
 impl CatalogPeerQuery {

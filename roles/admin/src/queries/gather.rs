@@ -199,7 +199,7 @@ pub(crate) fn unexpected_answer(core: CoreId, answer: &QueryResult) -> QueryErro
         QueryResult::Busiest(_) => "the busiest services",
         QueryResult::Topics(_) => "parts",
         QueryResult::Listed(_) => "a list",
-        QueryResult::Names(_) => "names",
+        QueryResult::Names(_) | QueryResult::NameChanges(_) => "names",
         QueryResult::Listeners(_) | QueryResult::Listens(_) => "listeners",
         QueryResult::LackingSlots(_) => "slots",
         QueryResult::Totals(_) => "totals",

@@ -14,6 +14,7 @@ mod address;
 mod budget;
 mod cluster;
 pub(crate) mod directory;
+pub mod name_changes;
 mod names;
 mod page;
 pub mod registration;

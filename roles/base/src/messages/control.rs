@@ -8,6 +8,7 @@ use rollcall_core::access::{Caller, Guard};
 use rollcall_core::config_store::{ConfigOutcome, ListenSelection, ListenStatus};
 use rollcall_core::persistent::PersistentUpdate;
 use rollcall_core::persistent::probes::ClusterPorts;
+use rollcall_core::query::names::{ByName, NameChanges, NameFollow};
 use rollcall_core::session::SoughtList;
 use rollcall_meta_core::auth::Rights;
 use rollcall_meta_core::config_store::{
@@ -79,6 +80,10 @@ macro_rules! control_queries {
 control_queries! {
     /// Lists at least this many names of the services in a service's group, across the cluster.
     ListServices(of: DataInfoId, needed: usize) -> GroupNames;
+    /// Finds the services that have appeared or left, across the cluster.
+    FollowNames(follow: NameFollow) -> NameChanges;
+    /// Lists all services of an instance id that have publishers.
+    ListNames(instance_id: Name) -> BTreeSet<ByName>;
     /// Answers a Nacos tool or Prometheus.
     AskCatalog(request: Box<CatalogRequest>) -> Result<CatalogBody, ToolError>;
     /// Resolves DNS names to services, with one result for each name.

@@ -7,6 +7,7 @@ use rollcall_admin::catalog;
 use rollcall_admin::config_store::ConfigNode;
 use rollcall_admin::config_store::clients::ClientEditor;
 use rollcall_admin::operations::{dns_names, history, overrides, settings};
+use rollcall_admin::queries::scan::name_changes;
 use rollcall_admin::{AdminNode, QueryError, cluster_listens, readiness};
 use rollcall_base::messages::{
     ClientConfigWrite, ControlRequest, ControlResponse, OverrideRequest,
@@ -21,20 +22,24 @@ impl Control {
         self: Rc<Self>,
         request: ControlRequest,
     ) -> Option<ControlResponse> {
+        let node = Rc::clone(&self);
         Some(match request {
             ControlRequest::ListServices(of, needed, respond) => {
-                let node = Rc::clone(&self);
                 respond(catalog::group_names(node, &self.remote_names, of, needed).await?)
+            }
+            ControlRequest::FollowNames(follow, respond) => {
+                respond(name_changes::follow(&*self, follow).await?)
+            }
+            ControlRequest::ListNames(instance_id, respond) => {
+                respond(name_changes::all(&*self, &instance_id).await?)
             }
             ControlRequest::AskCatalog(request, respond) => {
                 respond(catalog::answer(self, &request).await)
             }
             ControlRequest::ResolveNames(names, respond) => {
-                let node = Rc::clone(&self);
                 respond(dns_names::resolve(node, &self.remote_names, names).await?)
             }
             ControlRequest::SeekRemoteLists(sought, respond) => {
-                let node = Rc::clone(&self);
                 respond(self.remote_names.seek(node, sought).await)
             }
             ControlRequest::WritePersistent(request, respond) => {
@@ -71,8 +76,7 @@ impl Control {
                 respond(changed.await)
             }
             ControlRequest::ListInstances(service, address, respond) => {
-                let instances = overrides::instances_of(&*self, &service, address.as_ref());
-                respond(instances.await)
+                respond(overrides::instances_of(&*self, &service, address.as_ref()).await)
             }
             ControlRequest::SearchHistory(filter, respond) => {
                 respond(history::json_for_client(&*self, *filter).await)

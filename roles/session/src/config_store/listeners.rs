@@ -222,6 +222,19 @@ impl ClientConfigs {
         Ok(request)
     }
 
+    /// Like [`Self::never_stored`], for the keys that a client has. If one is missing, this node catches up first.
+    pub(crate) async fn never_stored_among(
+        &self,
+        caller: &Caller,
+        mut keys: BTreeSet<ConfigKey>,
+    ) -> Result<BTreeSet<ConfigKey>, Refusal> {
+        keys.retain(|it| self.current().get(it).is_none());
+        if !keys.is_empty() {
+            self.catch_up(caller).await?;
+        }
+        self.never_stored(caller.peer.ip(), keys).await
+    }
+
     /// Those of the `keys` for which the store is known to have never had an entry.
     async fn never_stored(
         &self,

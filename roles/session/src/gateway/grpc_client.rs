@@ -12,8 +12,10 @@ use rollcall_core::limits;
 use rollcall_core::query::ClientInfo;
 use rollcall_core::sdk_answers;
 use rollcall_core::virtual_connections::{CallResult, Reply};
+use rollcall_io::clock::Clock;
 use rollcall_io::grpc::GrpcSendQueue;
 use rollcall_meta_core::config_store::GrayClient;
+use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_protocol::model::names::{ConnectId, DataInfoId};
 use rollcall_protocol::nacos::failure::{CallType, Failure};
@@ -33,6 +35,7 @@ pub struct GrpcClient {
     id: Cell<ConnectId>,
     pub(crate) peer: SocketAddr,
     local: SocketAddr,
+    pub(crate) opened_at: Instant,
     /// Whether a trusted proxy has named `peer`.
     pub(crate) is_forwarded: Cell<bool>,
     pub(crate) outbox: Rc<GrpcSendQueue>,
@@ -50,6 +53,8 @@ pub struct GrpcClient {
     pub(crate) app_permit: RefCell<Option<AppPermit>>,
     /// Whether a call has been refused for lack of a setup.
     pub(crate) is_told_to_reconnect: Cell<bool>,
+    /// A hash of the last MCP server and version that it has not found.
+    pub(crate) missed_server: Cell<Option<u64>>,
 }
 
 /// What a gRPC connection has last presented. An idle client sends no credentials, so its token is
@@ -214,6 +219,8 @@ impl Gateway {
                 gray: RefCell::new(GrayClient::new(peer.ip(), "", "")),
                 app_permit: RefCell::default(),
                 is_told_to_reconnect: Cell::default(),
+                missed_server: Cell::default(),
+                opened_at: Clock::monotonic(),
             });
             table.host.insert(client.id(), Outlet::Grpc(Rc::clone(&client)));
             table.close_if_refused(client.id());

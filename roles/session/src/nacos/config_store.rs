@@ -160,7 +160,7 @@ const V1_VARIANTS: [(Op, &str, &str, Op); 11] = [
 ];
 
 /// The limit for the body of a request, if it is higher than that of the port.
-pub(crate) fn body_bytes_max(method: &str, path: &str) -> Option<usize> {
+pub(super) fn body_bytes_max(method: &str, path: &str) -> Option<usize> {
     match route_table::find(ROUTES, method, path)? {
         Op::Publish | Op::Import => Some(limits::CONFIG_FORM_BYTES_MAX),
         Op::Listen => Some(limits::CONFIG_POLL_BYTES_MAX),

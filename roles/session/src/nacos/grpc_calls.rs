@@ -11,10 +11,11 @@ use rollcall_protocol::nacos::Instance;
 use rollcall_protocol::nacos::credentials::PresentedCredentials;
 use rollcall_protocol::nacos::failure::CallType;
 use rollcall_protocol::nacos::request::{NacosCall, NacosRequest as Call, RequestedService};
-use rollcall_protocol::nacos::response::NacosResponse;
+use rollcall_protocol::nacos::response::{self, NacosResponse};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Nacos;
+use super::ai::AiRequest;
 use super::setup::await_admission;
 use crate::gateway::{GrpcClient, GrpcStream, ResponseKind};
 use crate::request_counts::RequestKind;
@@ -113,6 +114,23 @@ impl Nacos {
                     Err(refusal) => Err(refusal),
                 }
             }
+            Call::Ai(call, fields) => {
+                let parts = (&self.shared, &self.naming);
+                match Box::pin(AiRequest::on_call(parts, &stream, &caller, call, *fields)).await {
+                    Ok(response) => return stream.client.outbox.respond(stream.number, response),
+                    Err(refusal) => Err(refusal),
+                }
+            }
+            Call::Watch(request) => {
+                let success =
+                    response::success(request.kind.response_type(), &stream.request_id, &());
+                match Box::pin(self.shared.watchers.on_request(&stream.client, &caller, *request))
+                    .await
+                {
+                    Ok(()) => return stream.client.outbox.respond(stream.number, success),
+                    Err(refusal) => Err(refusal),
+                }
+            }
             Call::Persist { persistent, is_removal, operation } => {
                 let stored =
                     self.naming.persist(&stream.client, &caller, persistent, is_removal).await;
@@ -179,6 +197,10 @@ fn describe(request: &Call<'_>) -> String {
             format!("query {} clusters={clusters:?} healthyOnly={only_healthy}", name(service))
         }
         Call::Configuration(request) => request.to_string(),
+        Call::Ai(call, fields) => {
+            format!("{call:?} name={:?}", fields.name.as_deref().unwrap_or_default())
+        }
+        Call::Watch(request) => format!("fuzzy watch pattern={:?}", request.pattern.to_string()),
         Call::List { group, page } => format!(
             "list services group={:?} namespace={:?} pageNo={} pageSize={}",
             group.group, group.namespace, page.number, page.size

@@ -1,6 +1,7 @@
 //! The Nacos naming service: its state, and its HTTP routes for instances and for logging in, in
 //! all versions of the API. `naming/grpc.rs` has its gRPC calls.
 
+mod endpoints;
 mod grpc;
 mod instance_reads;
 mod instance_writes;
@@ -33,6 +34,7 @@ use NamingOperation::{
     Deregister, Get, Heartbeat, List, LogIn, Register, RemoveMetadata, SetHealth, SetMetadata,
     Statuses, Update,
 };
+pub(super) use endpoints::ListReader;
 use polls::Pollers;
 
 /// What a request asks for.

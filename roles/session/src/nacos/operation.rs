@@ -8,6 +8,7 @@ use rollcall_core::limits;
 use rollcall_io::http::{HttpRequest, RequestHead};
 use rollcall_protocol::nacos::Form;
 
+use super::ai::{self, AiOperation};
 use super::config_store::{self, ConfigOperation};
 use super::naming::{self, NamingOperation};
 use super::route_table::find;
@@ -22,6 +23,7 @@ pub(super) enum AreaOperation {
     Tool(ToolOperation),
     Config(ConfigOperation),
     User(UserOperation),
+    Ai(AiOperation),
 }
 
 /// What a method and a path ask for.
@@ -38,7 +40,8 @@ impl NacosOperation {
             .map(AreaOperation::Naming)
             .or_else(|| find(tools::ROUTES, method, &path).map(AreaOperation::Tool))
             .or_else(|| find(config_store::ROUTES, method, &path).map(AreaOperation::Config))
-            .or_else(|| find(tools::USER_ROUTES, method, &path).map(AreaOperation::User));
+            .or_else(|| find(tools::USER_ROUTES, method, &path).map(AreaOperation::User))
+            .or_else(|| find(ai::ROUTES, method, &path).map(AreaOperation::Ai));
         Self { path, area }
     }
 
@@ -66,7 +69,7 @@ impl NacosOperation {
                 matches!(it, Liveness | Readiness | Status | Metrics | ListServers)
             }
             Some(AreaOperation::Config(it)) => it == ConfigOperation::Health,
-            Some(AreaOperation::User(_)) | None => false,
+            Some(AreaOperation::User(_) | AreaOperation::Ai(_)) | None => false,
         }
     }
 
@@ -76,7 +79,7 @@ impl NacosOperation {
 
     /// The kind under which the request is counted.
     pub(crate) fn kind(&self, request: &HttpRequest) -> RequestKind {
-        use AreaOperation::{Config, Naming, Tool};
+        use AreaOperation::{Ai, Config, Naming, Tool};
         use NamingOperation::{Deregister, Heartbeat, LogIn, Register};
         let is_read = request.head.method.is_safe();
         match self.area {
@@ -88,8 +91,8 @@ impl NacosOperation {
             _ if self.is_vital() => RequestKind::Other,
             Some(Naming(_) | Tool(_)) if is_read => RequestKind::Query,
             Some(Config(ConfigOperation::Listen)) => RequestKind::ConfigListen,
-            Some(Config(_)) if is_read => RequestKind::ConfigRead,
-            Some(Config(_)) => RequestKind::ConfigWrite,
+            Some(Config(_) | Ai(_)) if is_read => RequestKind::ConfigRead,
+            Some(Config(_) | Ai(_)) => RequestKind::ConfigWrite,
             _ => RequestKind::Other,
         }
     }

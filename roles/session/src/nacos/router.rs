@@ -2,10 +2,12 @@
 
 use hyper::StatusCode;
 use rollcall_core::access::{Caller, Protocol};
+use rollcall_core::limits;
 use rollcall_io::http::{HttpRequest, HttpResponse};
 use rollcall_protocol::nacos::{Form, unsupported};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
+use super::ai::{self, AiOperation, AiRequest};
 use super::http::RoutedRequest;
 use super::naming::{self, NamingOperation};
 use super::operation::{AreaOperation, NacosOperation};
@@ -14,8 +16,7 @@ use super::{Nacos, config_store, route_table, tools};
 use crate::http_error::HttpError;
 
 const UNSUPPORTED: &str = "unsupported request: Rollcall does not serve this path of the Nacos API, or it is outside [nacos] context_path";
-const NO_AI_REGISTRY: &str =
-    "unsupported request: Rollcall has no AI registry for MCP servers, agents, prompts or skills";
+const UNSUPPORTED_AI: &str = "unsupported request: Rollcall has no skills or agent specs, serves agents only over gRPC, and takes prompts only as config entries";
 
 /// The `Allow` header of a path, or `None` if the path is unknown.
 pub(crate) fn allowed_methods(path: &str) -> Option<String> {
@@ -23,6 +24,16 @@ pub(crate) fn allowed_methods(path: &str) -> Option<String> {
         .or_else(|| route_table::allowed_methods(tools::ROUTES, path))
         .or_else(|| route_table::allowed_methods(config_store::ROUTES, path))
         .or_else(|| route_table::allowed_methods(tools::USER_ROUTES, path))
+        .or_else(|| route_table::allowed_methods(ai::ROUTES, path))
+}
+
+/// The limit for the body of a request, if it is higher than that of the port.
+pub(crate) fn body_bytes_max(method: &str, path: &str) -> Option<usize> {
+    config_store::body_bytes_max(method, path).or_else(|| {
+        let is_release =
+            matches!(route_table::find(ai::ROUTES, method, path)?, AiOperation::Release(_));
+        is_release.then_some(limits::CONFIG_FORM_BYTES_MAX)
+    })
 }
 
 impl Nacos {
@@ -62,14 +73,17 @@ impl Nacos {
             Some(AreaOperation::User(it)) => {
                 Box::pin(self.tools.on_user_request(it, request)).await
             }
+            Some(AreaOperation::Ai(it)) => {
+                Box::pin(AiRequest::on_request((&self.shared, &self.naming), it, request)).await
+            }
             None if unsupported::is_ai_path(request.path) => Ok(self.refuse_ai_request(request)),
             None => Err(Refusal::new(RefusalKind::NotFound, UNSUPPORTED)),
         }
     }
 
-    /// After a 404, an SDK would take the prompt for absent, and its subscription for a success.
+    /// After a 404, an SDK would take a skill for absent, and its subscription for a success.
     fn refuse_ai_request(&self, request: &RoutedRequest<'_>) -> HttpResponse {
-        let refusal = Refusal::new(RefusalKind::NotFound, NO_AI_REGISTRY);
+        let refusal = Refusal::new(RefusalKind::NotFound, UNSUPPORTED_AI);
         self.shared.auth.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
         request.respond(HttpError(StatusCode::NOT_IMPLEMENTED, refusal.message).into())
     }

@@ -1,8 +1,6 @@
 import com.alibaba.nacos.api.NacosFactory;
 import com.alibaba.nacos.api.ai.AiFactory;
 import com.alibaba.nacos.api.ai.AiService;
-import com.alibaba.nacos.api.ai.listener.AbstractNacosPromptListener;
-import com.alibaba.nacos.api.ai.listener.NacosPromptEvent;
 import com.alibaba.nacos.api.exception.NacosException;
 import com.alibaba.nacos.api.exception.runtime.NacosRuntimeException;
 import com.alibaba.nacos.api.lock.model.LockInstance;
@@ -24,20 +22,9 @@ public final class UnsupportedCalls {
     private static void callAll(String server) throws NacosException {
         Properties properties = new Properties();
         properties.setProperty("serverAddr", server);
-        AbstractNacosPromptListener listener = new AbstractNacosPromptListener() {
-            @Override
-            public void onEvent(NacosPromptEvent event) {}
-        };
         AiService ai = AiFactory.createAiService(properties);
-        report("prompt", () -> ai.getPrompt("a"));
-        report("agent", () -> ai.getAgentCard("a"));
-        report("mcp", () -> ai.getMcpServer("a"));
-        report("subscription", () -> ai.subscribePrompt("a", null, null, listener));
         report("skill", () -> ai.downloadSkillZip("a"));
         report("lock", () -> NacosFactory.createLockService(properties).lock(new LockInstance("a", 1L, "a")));
-        properties.setProperty("nacosAiTransportMode", "http");
-        AiService overHttp = AiFactory.createAiService(properties);
-        report("http-subscription", () -> overHttp.subscribePrompt("a", null, null, listener));
     }
 
     private static void report(String name, Callable<?> call) {

@@ -7,18 +7,8 @@ use serde_json::json;
 use super::node;
 
 /// Each request type, and the type that the SDK expects in response.
-const CALLS: [(&str, &str); 16] = [
-    ("NamingFuzzyWatchRequest", "NamingFuzzyWatchResponse"),
-    ("ConfigFuzzyWatchRequest", "ConfigFuzzyWatchResponse"),
+const CALLS: [(&str, &str); 6] = [
     ("LockOperationRequest", "LockOperationResponse"),
-    ("QueryMcpServerRequest", "QueryMcpServerResponse"),
-    ("ReleaseMcpServerRequest", "ReleaseMcpServerResponse"),
-    ("McpServerEndpointRequest", "McpServerEndpointResponse"),
-    ("QueryAgentCardRequest", "QueryAgentCardResponse"),
-    ("ReleaseAgentCardRequest", "ReleaseAgentCardResponse"),
-    ("AgentEndpointRequest", "AgentEndpointResponse"),
-    ("BatchAgentEndpointRequest", "AgentEndpointResponse"),
-    ("QueryPromptRequest", "QueryPromptResponse"),
     ("ConfigChangeClusterSyncRequest", "ConfigChangeClusterSyncResponse"),
     ("ServerLoaderInfoRequest", "ServerLoaderInfoResponse"),
     ("ServerReloadRequest", "ServerReloadResponse"),
@@ -50,13 +40,13 @@ fn an_unsupported_call_fails_alone_in_its_own_response_type() {
 }
 
 #[test]
-fn a_prompt_or_a_skill_is_unsupported_and_not_absent_over_http() {
+fn a_skill_is_unsupported_and_not_absent_over_http() {
     let node = node(1);
 
-    for path in ["client/ai/prompt?promptKey=a", "client/ai/skills?name=a", "admin/ai/mcp/list"] {
+    for path in ["client/ai/skills?name=a", "client/ai/agentspecs?name=a", "admin/ai/a2a/list"] {
         let reply = http::get(node.nacos(), &format!("/nacos/v3/{path}"));
 
-        assert!(reply.status == 501 && reply.body.contains("no AI registry"), "{reply:?}");
+        assert!(reply.status == 501 && reply.body.contains("no skills"), "{reply:?}");
     }
     assert_eq!(http::get(node.nacos(), "/nacos/v3/client/aid").status, 404);
 }

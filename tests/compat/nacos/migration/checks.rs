@@ -65,6 +65,25 @@ fn verify_succeeds_only_if_both_sides_agree_and_the_tokens_work() {
     assert!(differences.contains("accept-nacos-tokens"), "{differences}");
 }
 
+#[test]
+fn verify_names_what_nacos_3_has_and_rollcall_lacks() {
+    let (nacos, node) = (StandIn::start(NacosRelease::V32), crate::nacos::node(1));
+    let lock = r#"{"code":0,"data":{"1":{"metaInfo":{"clientIp":"127.1.0.9","labels":{"module":"lock"}}}}}"#;
+    let list = r#"{"code":0,"data":{"totalCount":1,"pageItems":[{"promptKey":"greeting"}]}}"#;
+
+    for (path, body, expected) in [
+        ("loader/current", lock, "127.1.0.9 uses the distributed locks"),
+        ("ai/skills/list", list, "Nacos has skills in the namespace public"),
+        ("ai/prompt/list", list, "prompt public/greeting is missing"),
+    ] {
+        nacos.responder().garble(path, body);
+        let differences = verify(&nacos, &node, false);
+        assert!(differences.contains(expected), "{differences}");
+    }
+    Cli::line("config set greeting.json {} --group nacos-ai-prompt").at(node.addresses.meta).ok();
+    assert!(!verify(&nacos, &node, false).contains("greeting"));
+}
+
 fn wait_until_unpinned(node: &Rollcall) {
     eventually("the offline state is not pinned", || {
         let listed = http::get(node.addresses.session, "/api/instances/overrides");

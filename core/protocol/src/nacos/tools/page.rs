@@ -47,10 +47,14 @@ impl NacosPage {
         self.number.saturating_mul(self.size)
     }
 
+    /// The positions of the items on this page.
+    pub fn range(self) -> std::ops::Range<usize> {
+        (self.number - 1).saturating_mul(self.size)..self.end()
+    }
+
     /// The items on this page.
     pub fn of<T>(self, items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
-        let skipped = (self.number - 1).saturating_mul(self.size);
-        items.into_iter().skip(skipped).take(self.size)
+        items.into_iter().skip(self.range().start).take(self.size)
     }
 
     /// The fields that precede the items of a page of users, roles or permissions.

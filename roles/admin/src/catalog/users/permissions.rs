@@ -35,7 +35,8 @@ pub(super) fn of_patterns(patterns: &PatternSet, api: ToolApi) -> Vec<(String, S
             rows.push((format!("{scope}:*"), naming));
         } else {
             rows.push((format!("{scope}:naming/{name}"), naming));
-            rows.push((format!("{scope}:config/{name}"), config));
+            let kind = if name.starts_with("ai/") { "" } else { "config/" };
+            rows.push((format!("{scope}:{kind}{name}"), config));
         }
     }
     rows.retain(|(resource, action)| {

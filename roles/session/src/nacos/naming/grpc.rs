@@ -1,12 +1,14 @@
 //! Maps the gRPC calls of the naming service onto the gateway.
 
+use std::ops::Deref;
+
 use hyper::HeaderMap;
 use rollcall_core::access::{Caller, Grant};
 use rollcall_core::persistent::PersistentUpdate;
 use rollcall_meta_core::auth::Permission;
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::nacos::request::RequestedService;
-use rollcall_protocol::nacos::{Instance, PersistentInstance};
+use rollcall_protocol::nacos::{Instance, NacosService, PersistentInstance};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::NamingHandler;
@@ -99,12 +101,12 @@ impl NamingHandler {
 
     /// Like [`Self::authorize`], for what an SDK keeps even if it is denied. The client is made to
     /// register again once it has the permission.
-    fn authorize_registration(
+    pub(super) fn authorize_registration(
         &self,
         id: ConnectId,
         caller: &Caller,
         permission: Permission,
-        service: &RequestedService<'_>,
+        service: &NacosService<impl Deref<Target = str>>,
     ) -> Result<Grant, Refusal> {
         let grant = self.authorize(caller, permission, service);
         if grant.as_ref().is_err_and(|it| it.kind == RefusalKind::Denied) {

@@ -168,8 +168,8 @@ fn requests_about_the_connection_have_the_fields_of_nacos() {
     let probe = json!({"requestId": "detection", "module": "internal"});
     // The last five abilities are those of Nacos 3.
     let table = json!({
-        "supportPersistentInstanceByGrpc": true, "fuzzyWatch": false, "lock": false, "mcp": false,
-        "agent": false, "agentCardV1": false,
+        "supportPersistentInstanceByGrpc": true, "fuzzyWatch": true, "lock": false, "mcp": true,
+        "agent": true, "agentCardV1": false,
     });
     let setup = json!({"requestId": "abilities", "module": "internal", "abilityTable": table});
 
