@@ -77,6 +77,8 @@ pub(crate) enum Scenario {
     /// Nacos clients: pushes, registrations, heartbeats and memory, optionally compared with
     /// r-nacos. With --target, loads any Nacos server.
     Nacos(Nacos),
+    /// CPU time of a fuzzy watch and of an MCP query, optionally compared with a running Nacos 3.
+    Nacos3(Nacos3),
     /// Latency from a change of a config entry to its listeners, compared with a naming push
     /// and a commit, on one node and on three.
     Config(ConfigStoreArgs),
@@ -203,6 +205,29 @@ pub(crate) struct Nacos {
     /// 1000 apart, and --target may name either.
     #[arg(long, value_name = "PORT")]
     pub(crate) http_port: Option<u16>,
+}
+
+/// Options of `nacos3`.
+#[derive(Debug, Group)]
+pub(crate) struct Nacos3 {
+    /// Number of services in a first sync.
+    #[arg(long, default_value_t = 5_000)]
+    pub(crate) names: usize,
+    /// Number of watchers of a change; each has its own gRPC connection.
+    #[arg(long, default_value_t = 1_000)]
+    pub(crate) watchers: usize,
+    /// Number of MCP queries in a sample.
+    #[arg(long, default_value_t = 2_000)]
+    pub(crate) queries: usize,
+    /// Number of samples of each figure.
+    #[arg(long, default_value_t = 15)]
+    pub(crate) samples: usize,
+    /// The gRPC address of a Nacos 3 on this host.
+    #[arg(long, requires = "peer_pid")]
+    pub(crate) peer: Option<std::net::SocketAddr>,
+    /// The process id of that Nacos.
+    #[arg(long, requires = "peer")]
+    pub(crate) peer_pid: Option<u32>,
 }
 
 /// Options of `config`.

@@ -112,6 +112,7 @@ fn run(
         Scenario::Mixed(options) => scenarios::workloads::mixed(common, options, layout, report),
         Scenario::Idle(options) => scenarios::idle::run(common, options, layout, report),
         Scenario::Nacos(options) => scenarios::nacos::run(common, options, layout, report),
+        Scenario::Nacos3(options) => scenarios::nacos_3::run(common, options, layout, report),
         Scenario::Config(options) => scenarios::config_store::run(common, options, layout, report),
         Scenario::Followers(options) => scenarios::followers::run(common, options, layout, report),
         Scenario::Capacity(options) => scenarios::capacity::run(common, options, layout, report),

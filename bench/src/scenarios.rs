@@ -14,6 +14,7 @@ pub(crate) mod idle;
 pub(crate) mod journal;
 pub(crate) mod listings;
 pub(crate) mod nacos;
+pub(crate) mod nacos_3;
 pub(crate) mod neighbours;
 pub(crate) mod peak;
 pub(crate) mod publish;

@@ -321,6 +321,15 @@ fn a_config_change_reaches_every_listener_on_one_node_and_on_three() {
 }
 
 #[test]
+fn a_fuzzy_watch_and_an_mcp_query_are_measured() {
+    let rows =
+        run(&["nacos3", "--names", "300", "--watchers", "20", "--queries", "20", "--samples", "2"]);
+
+    let is_measured = |column: &&str| rows[0][column].as_f64() > Some(0.0);
+    assert!(["first_sync_ms", "change_ms", "mcp_query_us"].iter().all(is_measured), "{rows:?}");
+}
+
+#[test]
 fn every_cluster_goal_is_measured_and_clients_see_no_faults() {
     let result = result(&["cluster", "--short", "--rounds", "1"]);
 

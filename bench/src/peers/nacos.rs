@@ -3,6 +3,7 @@
 //! The published value is split across the metadata of a service's instances. The server pushes the
 //! whole service on a stream, and clients acknowledge each push.
 
+mod blocking;
 mod connection;
 pub(crate) mod payload;
 mod peaks;
@@ -15,6 +16,7 @@ use serde_json::{Value as Json, json};
 
 use super::http2::first_frame;
 use super::{PUBLISHER, PubSubProtocol, Received};
+pub(crate) use blocking::BlockingClient;
 use connection::Connection;
 use payload::{Marker, TEXT};
 pub(crate) use peaks::{PeakClients, PeakOperation};
