@@ -124,6 +124,32 @@ fn the_cluster_secret_reaches_the_unit_as_documented() {
     assert_eq!(http::get(META, "/api/cluster").json()["cluster"], "prod");
 }
 
+#[test]
+fn the_encryption_key_is_installed_changed_and_removed_as_documented() {
+    let steps = Step::all_of(include_str!("../../docs/operations/secrets.md"));
+    let host = SystemdHost::boot();
+    let run = |script: &str| host.shell(&format!("cd /root\n{script}")).expect(script);
+    let follow = |marker: &str| {
+        run(&steps.iter().find(|step| step.script.contains(marker)).expect(marker).script)
+    };
+    let is_plain = || host.shell("grep -rq marked-password /var/lib/rollcall/").is_ok();
+    run("mkdir -p /etc/rollcall; systemctl start rollcall");
+    run("/opt/rollcall config set db marked-password");
+    assert!(is_plain());
+
+    for _ in ["turn it on", "change the key"] {
+        for marker in ["openssl rand", "sudo install", "sudo mv"] {
+            follow(marker);
+        }
+        assert!(!is_plain() && run("/opt/rollcall status").contains("DISK KEY"));
+        assert_eq!(run("/opt/rollcall config get db"), "marked-password");
+    }
+
+    run("systemctl restart rollcall; rm /etc/rollcall/previous-encryption.key");
+    run("systemctl restart rollcall");
+    assert!(is_plain());
+}
+
 /// A cluster of one whose token, secret and key are outside its configuration file.
 const SECURED_NODE: &str = r#"
 umask 022
