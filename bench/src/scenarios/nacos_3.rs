@@ -70,14 +70,19 @@ impl Bench<'_> {
         Ok(median(times.split_off(self.options.samples)))
     }
 
-    /// Returns after the first sync, with the number of its names.
-    fn watch(&self, kind: &str) -> io::Result<(BlockingClient, usize)> {
-        let (mut watcher, mut keys) = (BlockingClient::connect(self.grpc)?, BTreeSet::new());
+    fn watch(&self, kind: &str) -> io::Result<BlockingClient> {
+        let mut watcher = BlockingClient::connect(self.grpc)?;
         let request = json!({
             "namespace": "public", "groupKeyPattern": format!("public>>DEFAULT_GROUP>>{}-{kind}*", self.prefix),
             "watchType": "WATCH", "initializing": true, "receivedGroupKeys": [],
         });
         watcher.call("NamingFuzzyWatchRequest", &request)?;
+        Ok(watcher)
+    }
+
+    /// The number of names in a new watcher's first sync.
+    fn count_names(&self) -> io::Result<usize> {
+        let (mut watcher, mut keys) = (self.watch("all")?, BTreeSet::new());
         loop {
             let push = watcher.next_push()?;
             keys.extend(
@@ -88,7 +93,7 @@ impl Bench<'_> {
                     .map(|it| it["serviceKey"].to_string()),
             );
             if push["syncType"] == "FINISH_FUZZY_WATCH_INIT_NOTIFY" {
-                return Ok((watcher, keys.len()));
+                return Ok(keys.len());
             }
         }
     }
@@ -100,7 +105,7 @@ impl Bench<'_> {
         self.cpu_seconds(|_| {
             // A provider that sends nothing is taken for dead.
             provider.call("HealthCheckRequest", &json!({}))?;
-            match self.watch("all")?.1 {
+            match self.count_names()? {
                 count if count == names => Ok(()),
                 count => {
                     Err(io::Error::other(format!("a first sync has {count} of {names} names")))
@@ -111,17 +116,16 @@ impl Bench<'_> {
 
     /// Includes what the server spends on its watchers until the change is sent.
     fn change(&self) -> io::Result<f64> {
-        let mut provider = BlockingClient::connect(self.grpc)?;
-        let watchers = (0..self.options.watchers).map(|_| Ok(self.watch("new")?.0));
+        // Nacos takes a second for a first sync, and closes silent connections, so the syncs end in the first round.
+        let watchers = (0..self.options.watchers).map(|_| self.watch("new"));
         let mut watchers = watchers.collect::<io::Result<Vec<_>>>()?;
+        let mut provider = BlockingClient::connect(self.grpc)?;
         self.cpu_seconds(|number| {
             let name = format!("{}-new{number}", self.prefix);
             register(&mut provider, &name)?;
             for watcher in &mut watchers {
-                while watcher.next_push()?["serviceKey"]
-                    .as_str()
-                    .is_none_or(|it| !it.ends_with(&name))
-                {}
+                // A sync that is still due may have the name too.
+                while !watcher.next_push()?.to_string().contains(&format!("{name}\"")) {}
             }
             Ok(())
         })
