@@ -13,7 +13,7 @@ use rollcall_core::data::journal::Durability;
 use rollcall_io::file::DataDirectory;
 use rollcall_meta_core::MetaState;
 use rollcall_raft::raft::RaftFile;
-use rollcall_raft::store::SettingsStore;
+use rollcall_raft::store::{SettingsStore, StoredSettings};
 
 use crate::encryption::CheckedDirectory;
 use crate::error::StartError;
@@ -36,18 +36,20 @@ pub(crate) struct PersistedState {
 }
 
 /// Locks the data directory, gives its files the node's key, and selects the cluster secret with which it was used.
-pub(crate) fn lock_directory(config: &mut Config) -> Result<DataDirectory, StartError> {
+pub(crate) fn lock_directory(
+    config: &mut Config,
+) -> Result<(DataDirectory, Option<StoredSettings>), StartError> {
     let (path, keyring) = (&config.node.data_dir, &config.encryption.keys);
     // Locking writes a file, so the check comes first, unless another process may be writing.
     let check = || CheckedDirectory::open(path, keyring);
     let is_idle = path.is_dir() && !DataDirectory::is_locked(path);
     let checked = is_idle.then(check).transpose()?;
     let directory = DataDirectory::lock(path).map_err(StartError::unavailable)?;
-    checked.map_or_else(check, Ok)?.convert(path, keyring)?;
+    let settings = checked.map_or_else(check, Ok)?.convert(path, keyring)?;
     let is_member = directory.path().join(membership::node_id::FILE).exists();
     keys::keep_undecoded_secret(config, directory.path(), is_member)
         .map_err(StartError::unavailable)?;
-    Ok(directory)
+    Ok((directory, settings))
 }
 
 /// Whether the settings file of an earlier run is missing. That is an error unless the node can get
@@ -86,8 +88,9 @@ pub(crate) fn create_local_token(directory: &Path, admin: &[SocketAddr]) -> Opti
 pub(crate) fn open_settings(
     config: &Config,
     directory: &DataDirectory,
+    checked: Option<StoredSettings>,
 ) -> Result<(SettingsStore, Arc<MetaState>), StartError> {
-    let opened = SettingsStore::open(directory.path(), &config.encryption.keys);
+    let opened = SettingsStore::open_checked(directory.path(), &config.encryption.keys, checked);
     let (mut store, mut admin_state) = opened.map_err(StartError::unavailable)?;
     if !config.cluster.is_enabled() && store.cluster().is_some() {
         let written = store.replace(&admin_state, None);

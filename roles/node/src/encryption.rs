@@ -6,6 +6,7 @@ use rollcall_base::auth::keys;
 use rollcall_io::encryption::Keyring;
 use rollcall_io::file::replace;
 use rollcall_raft::encryption::CheckedDatabases;
+use rollcall_raft::store::StoredSettings;
 
 use crate::error::StartError;
 
@@ -13,7 +14,7 @@ use crate::error::StartError;
 const MARKER: &str = "encrypted";
 
 /// The files of a data directory, after a check that has changed none of them.
-pub(crate) struct CheckedDirectory(Option<CheckedDatabases>);
+pub(crate) struct CheckedDirectory(Option<(CheckedDatabases, Option<StoredSettings>)>);
 
 impl CheckedDirectory {
     /// Fails if a key is missing or wrong, or a record was altered.
@@ -24,10 +25,15 @@ impl CheckedDirectory {
         checked.transpose().map(Self).map_err(StartError::unavailable)
     }
 
-    /// Gives every file the current key, or none. The directory must be locked.
-    pub(crate) fn convert(self, directory: &Path, keyring: &Keyring) -> Result<(), StartError> {
-        let Self(Some(databases)) = self else {
-            return Ok(());
+    /// Gives every file the current key, or none. The directory must be locked. Returns the settings, if
+    /// the check has read them.
+    pub(crate) fn convert(
+        self,
+        directory: &Path,
+        keyring: &Keyring,
+    ) -> Result<Option<StoredSettings>, StartError> {
+        let Self(Some((databases, settings))) = self else {
+            return Ok(None);
         };
         let (marker, key) = (directory.join(MARKER), keyring.current_id());
         if key.is_some() && !marker.exists() {
@@ -46,6 +52,6 @@ impl CheckedDirectory {
                 tracing::warn!(target: "rollcall::node", converted = is_converted, "the data directory is not encrypted, because only a previous key is set");
             }
         }
-        Ok(())
+        Ok(settings)
     }
 }

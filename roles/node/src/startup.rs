@@ -34,10 +34,10 @@ pub(crate) fn start_and_serve(
     mut signals: signal::Signals,
 ) -> Result<(), StartError> {
     let assignments = assign_cores(&config)?;
-    let directory = lock_directory(&mut config)?; // Held until the process ends.
+    let (directory, checked) = lock_directory(&mut config)?; // Locked until the process ends.
     let settings_lost = check_directory(&config, &directory)?;
-    let ((store, admin_state), path) = (open_settings(&config, &directory)?, directory.path());
-    let ports = bind_ports(&config, assignments.len())?;
+    let (store, admin_state) = open_settings(&config, &directory, checked)?;
+    let (ports, path) = (bind_ports(&config, assignments.len())?, directory.path());
     let local_token = create_local_token(path, &admin_addresses(&ports));
     // After binding: a previous process's io_uring rings hold its ports, so they have released
     // their locked memory too.

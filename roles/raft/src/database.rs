@@ -124,11 +124,12 @@ pub enum OpenError {
 
 impl DatabaseSpec {
     /// Opens the file in `directory`. A missing file is created, and `prepare` adds its tables and
-    /// initial content.
+    /// initial content. The pages of a file that `is_checked` are not read again.
     pub(crate) fn open(
         &self,
         directory: &Path,
         keys: &Keyring,
+        is_checked: bool,
         prepare: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
     ) -> Result<OpenedDatabase, OpenError> {
         let path = directory.join(self.file);
@@ -140,7 +141,9 @@ impl DatabaseSpec {
             let initialize = |it: &Database| self.initialize(it, header, prepare);
             create_atomically(&path, initialize).map_err(unusable)?;
         }
-        let database = retry_while_locked(|| self.reopen(&path))
+        let mut builder = self.builder();
+        builder.set_check_integrity_on_open(!is_checked);
+        let database = retry_while_locked(|| Ok(builder.open(&path)?))
             .map_err(|error| self.classify_error(&path, error))?;
         let format = self.format_of(&path, &database)?;
         let cipher = self.cipher_of(&path, &database, keys)?;

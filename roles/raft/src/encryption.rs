@@ -1,12 +1,14 @@
 //! Brings the database files of a data directory to the node's key, before the node opens them.
 
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::thread;
 
 use rollcall_io::encryption::Keyring;
 
 use crate::database::{CheckedFile, DatabaseSpec, OpenError, remove_unfinished};
-use crate::{raft, store};
+use crate::raft;
+use crate::store::{self, StoredSettings};
 
 /// The database files of a directory. They open with the node's keys, and no record is altered.
 pub struct CheckedDatabases(Vec<CheckedFile>);
@@ -21,15 +23,25 @@ fn files(directory: &Path) -> [(&'static DatabaseSpec, PathBuf); 3] {
 }
 
 impl CheckedDatabases {
-    /// Reads all files, and changes none.
-    pub fn open(directory: &Path, keys: &Keyring) -> Result<Self, OpenError> {
-        let checked = thread::scope(|scope| {
-            let start = |(spec, path)| scope.spawn(move || CheckedFile::open(spec, path, keys));
-            let join = |it: thread::ScopedJoinHandle<'_, _>| it.join();
-            files(directory).map(start).map(join)
-        });
-        let checked = checked.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
-        checked.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>().map(Self)
+    /// Reads all files, and changes none. Also returns the settings, so that a start reads them only once.
+    pub fn open(
+        directory: &Path,
+        keys: &Keyring,
+    ) -> Result<(Self, Option<StoredSettings>), OpenError> {
+        let [(spec, path), others @ ..] = files(directory);
+        thread::scope(|scope| {
+            let check = |(spec, path)| {
+                scope.spawn(move || CheckedFile::open(spec, path, keys, |_, _| Ok(())))
+            };
+            let others = others.map(check);
+            let (file, settings) = CheckedFile::open(spec, path, keys, store::read)?.unzip();
+            let mut files = Vec::from_iter(file);
+            for other in others {
+                let other = other.join().unwrap_or_else(|panic| resume_unwind(panic))?;
+                files.extend(other.map(|(file, ())| file));
+            }
+            Ok((Self(files), settings))
+        })
     }
 
     /// Rewrites each file that lacks the current key. Returns whether there was one.

@@ -105,7 +105,16 @@ pub struct SettingsWriteError(String);
 impl SettingsStore {
     /// Opens or creates the file in `directory` and returns its state.
     pub fn open(directory: &Path, keys: &Keyring) -> Result<(Self, MetaState), OpenError> {
-        let opened = SPEC.open(directory, keys, |write| {
+        Self::open_checked(directory, keys, None)
+    }
+
+    /// Like [`Self::open`], without reading again what a check of the file has found.
+    pub fn open_checked(
+        directory: &Path,
+        keys: &Keyring,
+        checked: Option<StoredSettings>,
+    ) -> Result<(Self, MetaState), OpenError> {
+        let opened = SPEC.open(directory, keys, checked.is_some(), |write| {
             write.open_table(COMMANDS.0)?;
             Ok(())
         })?;
@@ -128,7 +137,9 @@ impl SettingsStore {
             cluster: None,
             had_settings: false,
         };
-        let state = store.load(&database, format)?;
+        let stored = checked.map_or_else(|| read(&database, &store.cipher), Ok);
+        let stored = stored.map_err(|error| SPEC.classify_error(&store.path, error))?;
+        let state = store.load(stored, format)?;
         store.follow_purges(&state);
         store.had_settings = state != MetaState::default();
         store.database = Some(database);
@@ -274,9 +285,7 @@ impl SettingsStore {
         Ok(())
     }
 
-    fn load(&mut self, database: &Database, format: u32) -> Result<MetaState, OpenError> {
-        let stored =
-            read(database, &self.cipher).map_err(|error| SPEC.classify_error(&self.path, error))?;
+    fn load(&mut self, stored: StoredSettings, format: u32) -> Result<MetaState, OpenError> {
         let damaged = |what: &str| SPEC.damaged(&self.path, what);
         let mut state = match &stored.state {
             Some(bytes) => decode_state(format, bytes)
@@ -420,14 +429,14 @@ impl SettingsStore {
 }
 
 /// The content of the file. Only the config entries are decoded.
-struct StoredSettings {
+pub struct StoredSettings {
     state: Option<Vec<u8>>,
     cluster: Option<Vec<u8>>,
     commands: Vec<(u64, Vec<u8>)>,
     configs: ConfigStore,
 }
 
-fn read(database: &Database, cipher: &Cipher) -> Result<StoredSettings, redb::Error> {
+pub(crate) fn read(database: &Database, cipher: &Cipher) -> Result<StoredSettings, redb::Error> {
     let mut commands = Vec::new();
     for command in database.begin_read()?.open_table(COMMANDS.0)?.iter()? {
         let (index, bytes) = command?;

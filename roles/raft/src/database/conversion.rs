@@ -4,7 +4,9 @@
 //! the old file, so a crash leaves one of the two.
 
 use std::collections::BTreeSet;
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
+use std::thread;
 
 use redb::{
     Database, Key, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, TableHandle,
@@ -103,12 +105,13 @@ pub(crate) struct CheckedFile {
 }
 
 impl CheckedFile {
-    /// Changes nothing. `None` if the file does not exist.
-    pub(crate) fn open(
+    /// Changes nothing. `None` if the file does not exist. `read` runs beside the check of the records.
+    pub(crate) fn open<T>(
         spec: &'static DatabaseSpec,
         path: PathBuf,
         keys: &Keyring,
-    ) -> Result<Option<Self>, OpenError> {
+        read: impl FnOnce(&Database, &Cipher) -> Result<T, redb::Error>,
+    ) -> Result<Option<(Self, T)>, OpenError> {
         let failed = |error| spec.classify_error(&path, error);
         check_regular_file(&path).map_err(|error| OpenError::File(path.clone(), error.into()))?;
         if !path.exists() {
@@ -121,10 +124,12 @@ impl CheckedFile {
         let header = read_header(&database).map_err(failed)?;
         let cipher = spec.cipher_of(&path, &database, keys)?;
         let file = Self { spec, path: path.clone(), database, format, header, cipher };
-        if header.is_some() {
-            file.walk(None).map_err(failed)?;
-        }
-        Ok(Some(file))
+        let found = thread::scope(|scope| {
+            let walk = scope.spawn(|| header.map_or(Ok(()), |_| file.walk(None)));
+            let found = read(&file.database, &file.cipher);
+            walk.join().unwrap_or_else(|panic| resume_unwind(panic)).and(found)
+        });
+        Ok(Some((file, found.map_err(failed)?)))
     }
 
     /// Gives the file the current key, or none. Returns whether it had to be rewritten.

@@ -7,7 +7,7 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{PoisonError, RwLock, RwLockWriteGuard};
 
 use redb::StorageBackend;
 
@@ -15,7 +15,7 @@ const BLOCK_BYTES: u64 = 4096;
 
 /// A file whose changes stay in memory. They are redb's header and allocator state, so they are few.
 #[derive(Debug)]
-pub(super) struct ScratchFile(Mutex<Content>);
+pub(super) struct ScratchFile(RwLock<Content>);
 
 #[derive(Debug)]
 struct Content {
@@ -35,11 +35,16 @@ impl ScratchFile {
             // redb would make a new database of it.
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is empty"));
         }
-        Ok(Self(Mutex::new(Content { file, file_bytes: length, length, changed: BTreeMap::new() })))
+        Ok(Self(RwLock::new(Content {
+            file,
+            file_bytes: length,
+            length,
+            changed: BTreeMap::new(),
+        })))
     }
 
-    fn content(&self) -> MutexGuard<'_, Content> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn content(&self) -> RwLockWriteGuard<'_, Content> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -68,7 +73,7 @@ impl StorageBackend for ScratchFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let content = self.content();
+        let content = self.0.read().unwrap_or_else(PoisonError::into_inner);
         if offset.saturating_add(out.len() as u64) > content.length {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }

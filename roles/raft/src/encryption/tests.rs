@@ -58,7 +58,7 @@ fn has_marker(directory: &Path) -> bool {
 }
 
 fn start(directory: &Path, keys: &Keyring) -> Result<bool, OpenError> {
-    CheckedDatabases::open(directory, keys)?.convert(directory, keys)
+    CheckedDatabases::open(directory, keys)?.0.convert(directory, keys)
 }
 
 #[test]

@@ -119,7 +119,7 @@ impl RaftFile {
         if is_marked && !path.exists() {
             return Err(missing(&path, node));
         }
-        let opened = SPEC.open(directory, keys, |write| prepare(write, node))?;
+        let opened = SPEC.open(directory, keys, false, |write| prepare(write, node))?;
         let file = Self { path: opened.path, database: opened.database, cipher: opened.cipher };
         file.verify(node)?;
         if !is_marked {
