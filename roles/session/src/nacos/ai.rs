@@ -66,10 +66,12 @@ impl AiRequest<'_> {
             let check = Some((DEFAULT_CLUSTER.to_owned(), InstanceCheck::None));
             let settings = SettingsEdit { check, ..SettingsEdit::default() };
             self.store(PersistentUpdate::EditSettings(service.id(), settings)).await?;
-            self.store(PersistentUpdate::Register(PersistentInstance { service, instance }))
-                .await?;
+            let own = PersistentInstance { service, instance };
+            self.store(PersistentUpdate::Register(own.clone())).await?;
             for endpoint in replaced {
                 self.store(PersistentUpdate::Deregister(endpoint)).await?;
+                // The release of that endpoint may just have removed this one.
+                self.store(PersistentUpdate::Register(own.clone())).await?;
             }
         }
         Ok(id)

@@ -41,6 +41,7 @@ impl SyntaxWarning {
     #[must_use]
     pub fn masked(self, entry: &ConfigEntry) -> Self {
         let shown = secrets::replace(&aes::text_of(entry), |_| secrets::MASK.to_owned());
+        let shown = shown.replace("\r\n", "\n").replace('\r', "\n");
         let has_secret = |line: &usize| {
             shown.lines().nth(line.saturating_sub(1)).is_some_and(|it| it.contains(secrets::MASK))
         };

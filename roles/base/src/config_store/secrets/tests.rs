@@ -44,6 +44,8 @@ fn yaml_is_masked() {
         "password:\n  «hunter2»\ntoken:\n  ttl: 5\n  secret: «x»",
         "secrets:\n«- a»\n«- b»\nnext: 1",
         "passwords:\n  «orders: x»\n  «billing: y»\nnext: 1",
+        "passwords: «# all»\n  «a: x»\n«# next»\n  «b: y»\n# other\nnext: 1",
+        "passwords: {«a: ${A}, b: 'it''s}', c: x»}\nnext: 1",
         "- password: «x»\n  user: sa",
         "password: «long»\n  «folded»\nnext: 1",
         "env:\n- name: DB_PASSWORD\n  value: «x»\n- name: PORT\n  value: 80",
@@ -56,7 +58,7 @@ fn json_toml_and_xml_are_masked() {
     assert_masks(&[
         r#"{"user":"sa","password":"«a\"b»","pin":«1234»,"credentials":{"token":"«x»"},"n":1}"#,
         "{\n  \"secrets\": [«\"a]\", \"b\"»],\n  \"name\": \"password\", \"value\": \"«x»\"\n}",
-        r#"{"passwords":{«"orders":"x"»},"n":1}"#,
+        r#"{"passwords":{«"orders":"x\"}y","db":{"u":"a"},"mq":"z"»},"n":1}"#,
         r#"{"nested":"{\"password\":\"«x»\",\"user\":\"sa\"}"}"#,
         "[db]\npassword = \"\"\"\n«one»\n«two»\"\"\"\nuser = \"sa\"",
         "<db password=\"«x»\" user=\"sa\"><password>«y»</password><a:secret t=\"1\">«z»</a:secret></db>",

@@ -54,9 +54,9 @@ pub(super) fn value_after(text: &str, name: Range<usize>, line: Line) -> Option<
     let start = text.len() - value.trim_start_matches(BLANKS).len();
     let (column, value) = (name.start.saturating_sub(line.start), &text[start..]);
     match is_collection(&text[name]) {
-        true if value.starts_with('{') => Some(start + 1..end_before(text, start, "}")),
-        true if value.starts_with(BREAKS) => {
-            Some(start..indented_end(text, start, column, true, true))
+        true if value.starts_with('{') => Some(start + 1..closing_brace(text, start)),
+        true if value.starts_with(BREAKS) || value.starts_with("# ") => {
+            Some(start..indented_end(text, line_end(text, start), column, true, true))
         }
         _ => delimited(text, start, ends, column),
     }
@@ -148,7 +148,8 @@ fn indented_end(
         let (column, item) = (line.len() - content.len(), content.strip_prefix("- "));
         let is_inside =
             column > name_column || (may_list && column == name_column && item.is_some());
-        if !content.trim_ascii().is_empty() {
+        let is_outer_comment = !is_inside && may_list && content.starts_with('#');
+        if !content.trim_ascii().is_empty() && !is_outer_comment {
             if !is_inside || (!is_block && has_key(item.unwrap_or(content))) {
                 break;
             }
@@ -179,6 +180,27 @@ fn closing_quote(text: &str, start: usize, quote: &str) -> usize {
             .is_none_or(|it| it.is_whitespace() || ",;}])/>&".contains(it));
         if !is_escaped && !is_doubled && is_delimited {
             return found;
+        }
+    }
+    text.len()
+}
+
+/// The end of the object that opens at `start`.
+fn closing_brace(text: &str, start: usize) -> usize {
+    let (mut depth, mut quote, mut previous) = (0_usize, None, b'{');
+    let mut bytes = (start..).zip(text[start..].bytes());
+    while let Some((at, byte)) = bytes.next() {
+        match (quote, byte) {
+            (Some(b'"'), b'\\') => _ = bytes.next(),
+            (Some(open), _) => quote = (byte != open).then_some(open),
+            (None, b'"' | b'\'') if b"{[,:=\\'".contains(&previous) => quote = Some(byte),
+            (None, b'{') => depth += 1,
+            (None, b'}') if depth == 1 => return at,
+            (None, b'}') => depth -= 1,
+            _ => {}
+        }
+        if !byte.is_ascii_whitespace() {
+            previous = byte;
         }
     }
     text.len()
