@@ -320,6 +320,10 @@ impl AdminSettings {
         if !self.flush(&is_hurried).await {
             let reason = if is_hurried() { "second signal" } else { "timeout" };
             tracing::warn!(target: "rollcall::control", reason, "stopping before the operator settings are saved; a restart without the cluster would use older ones");
+        } else if !is_hurried() {
+            let store = Arc::clone(&self.store);
+            let close = move || store.try_lock().map(|mut it| it.close_if_encrypted()).is_ok();
+            rt::timeout(FINAL_SAVE_TIMEOUT, rt::spawn_blocking(close)).await;
         }
     }
 

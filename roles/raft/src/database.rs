@@ -292,7 +292,7 @@ fn write_header(
 }
 
 /// `None` if the file is not encrypted.
-fn read_header(database: &Database) -> Result<Option<KeyHeader>, redb::Error> {
+pub(crate) fn read_header(database: &Database) -> Result<Option<KeyHeader>, redb::Error> {
     let invalid = || redb::Error::Corrupted("the id of the file's key is invalid".to_owned());
     let stored = read_metadata(database, ENCRYPTION_KEY)?;
     stored.map(|it| KeyHeader::parse(&it).ok_or_else(invalid)).transpose()

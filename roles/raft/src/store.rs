@@ -20,7 +20,7 @@ use rollcall_meta_core::{MetaCommand, MetaState, UnfilteredConfigs};
 
 use crate::database::{
     DatabaseSpec, METADATA, OpenError, OpenedDatabase, SECRET_METADATA, STATE_KEY, SecretTable,
-    begin_write, decode, encode, read_metadata, set_format,
+    begin_write, decode, encode, read_header, read_metadata, set_format,
 };
 use failure::WriteFailure;
 use history::HistoryUpdate;
@@ -154,6 +154,11 @@ impl SettingsStore {
     /// Whether `directory` has the file. If that cannot be told, opening it reports why.
     pub fn exists_in(directory: &Path) -> bool {
         directory.join(SPEC.file).try_exists().unwrap_or(true)
+    }
+
+    /// Closes an encrypted file, which spares its next start a repair after the check. A later write reopens it.
+    pub fn close_if_encrypted(&mut self) {
+        self.database.take_if(|it| read_header(it).is_ok_and(|header| header.is_some()));
     }
 
     /// Whether this start created the file.
