@@ -153,6 +153,10 @@ fn roles_drafts_and_gray_versions_survive_a_rolling_upgrade_and_a_rollback() {
     teams.push(Team::create(&nodes[0], "new"));
     assert_backup_is_restored(&nodes[0], previous);
 
+    for index in 0..nodes.len() {
+        previous_release::prepare_rollback(&mut nodes[index]);
+        wait_until_healthy(&nodes);
+    }
     roll(&mut nodes, previous, &mut teams);
     teams.iter().for_each(|it| it.finish(&nodes));
     assert_eq!(get(&nodes[0], "configs/drafts")["drafts"], json!([]));
