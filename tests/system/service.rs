@@ -130,7 +130,7 @@ fn the_encryption_key_is_installed_changed_and_removed_as_documented() {
     let host = SystemdHost::boot();
     let run = |script: &str| host.shell(&format!("cd /root\n{script}")).expect(script);
     let follow = |marker: &str| {
-        run(&steps.iter().find(|step| step.script.contains(marker)).expect(marker).script)
+        run(steps.iter().find(|step| step.script.contains(marker)).expect(marker).script)
     };
     let is_plain = || host.shell("grep -rq marked-password /var/lib/rollcall/").is_ok();
     run("mkdir -p /etc/rollcall; systemctl start rollcall");
