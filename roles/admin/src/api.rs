@@ -78,7 +78,7 @@ pub struct ApiCall {
     pub member: Option<Member>,
     pub params: Params,
     pub warnings: Rc<DiscoveryWarnings>,
-    /// Set by [`Self::take_dry_run`].
+    /// Set by `take_dry_run`.
     pub is_dry_run: Cell<bool>,
 }
 
