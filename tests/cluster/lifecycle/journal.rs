@@ -350,8 +350,6 @@ fn a_crash_while_a_snapshot_replaces_the_log_loses_no_publisher(cores: usize) {
     let mut round = 0;
     for _ in 0..4 {
         let mut publisher = node.client();
-        let mut observer = node.client();
-        observer.subscribe_all(&services);
         let mut value;
         let mut disk = 0;
         // Grow the log until a snapshot replaces it.
@@ -367,6 +365,9 @@ fn a_crash_while_a_snapshot_replaces_the_log_loses_no_publisher(cores: usize) {
                 break;
             }
         }
+        // An earlier subscriber would not read while the log grows, and be closed on a slow machine.
+        let mut observer = node.client();
+        observer.subscribe_all(&services);
         observer.lists_until(&services, &[&value]);
         node.wait_for_journal();
         random.pause(Duration::from_millis(60));
