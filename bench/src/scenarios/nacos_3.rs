@@ -14,7 +14,7 @@ use crate::harness::process::cpu_time;
 use crate::harness::target::Target;
 use crate::harness::wire::random_id;
 use crate::peers::nacos::BlockingClient;
-use crate::report::{Report, median, rounded};
+use crate::report::{Plot, Report, Series, median, rounded};
 
 const TITLE: &str = "nacos3: CPU time of the server";
 const TOOL_COUNT: usize = 20;
@@ -36,18 +36,29 @@ pub(crate) fn run(
     let node = Target::start(Kind::ForNacos, layout, common.cores)?;
     let own = ("Rollcall", node.address.socket, node.pid().expect("this program has started it"));
     let peer = options.peer.zip(options.peer_pid).map(|(grpc, pid)| ("Nacos", grpc, pid));
+    let mut series = Vec::new();
     for (server, grpc, pid) in [own].into_iter().chain(peer) {
         let bench = Bench { grpc, pid, prefix: format!("bench{:08x}", random_id()), options };
+        let mut measured = |operation: &str, rounds: Vec<f64>| {
+            let points = (1..).map(f64::from).zip(rounds.iter().map(|it| it * 1e3)).collect();
+            series.push(Series { name: format!("{server}: {operation}"), lines: vec![points] });
+            median(rounds[options.samples..].iter().copied())
+        };
+        let first_sync = measured("first sync", bench.first_sync()?);
+        let change = measured("change", bench.change()?);
+        let mcp_query = measured("MCP queries", bench.mcp_queries()?) / options.queries as f64;
         let row = json!({
             "server": server,
             "names": options.names,
-            "first_sync_ms": rounded(bench.first_sync()? * 1e3),
+            "first_sync_ms": rounded(first_sync * 1e3),
             "watchers": options.watchers,
-            "change_ms": rounded(bench.change()? * 1e3),
-            "mcp_query_us": rounded(bench.mcp_query()? * 1e6),
+            "change_ms": rounded(change * 1e3),
+            "mcp_query_us": rounded(mcp_query * 1e6),
         });
         report.row(TITLE, row);
     }
+    let title = "Each round, of which the first half is the warm-up".to_owned();
+    report.plot(TITLE, Plot::over("round", title, "ms", series));
     Ok(())
 }
 
@@ -60,14 +71,13 @@ fn register(provider: &mut BlockingClient, service: &str) -> io::Result<()> {
 }
 
 impl Bench<'_> {
-    /// The median CPU seconds of a round. As many rounds before them warm the server up.
-    fn cpu_seconds(&self, mut round: impl FnMut(usize) -> io::Result<()>) -> io::Result<f64> {
+    /// The CPU seconds of each round. The first half warms the server up.
+    fn cpu_seconds(&self, mut round: impl FnMut(usize) -> io::Result<()>) -> io::Result<Vec<f64>> {
         let times = (0..2 * self.options.samples).map(|number| {
             let before = cpu_time(self.pid);
             round(number).map(|()| cpu_time(self.pid).saturating_sub(before).as_secs_f64())
         });
-        let mut times = times.collect::<io::Result<Vec<_>>>()?;
-        Ok(median(times.split_off(self.options.samples)))
+        times.collect()
     }
 
     fn watch(&self, kind: &str) -> io::Result<BlockingClient> {
@@ -98,7 +108,7 @@ impl Bench<'_> {
         }
     }
 
-    fn first_sync(&self) -> io::Result<f64> {
+    fn first_sync(&self) -> io::Result<Vec<f64>> {
         let (mut provider, names) = (BlockingClient::connect(self.grpc)?, self.options.names);
         (0..names)
             .try_for_each(|it| register(&mut provider, &format!("{}-all{it}", self.prefix)))?;
@@ -115,7 +125,7 @@ impl Bench<'_> {
     }
 
     /// Includes what the server spends on its watchers until the change is sent.
-    fn change(&self) -> io::Result<f64> {
+    fn change(&self) -> io::Result<Vec<f64>> {
         // Nacos takes a second for a first sync, and closes silent connections, so the syncs end in the first round.
         let watchers = (0..self.options.watchers).map(|_| self.watch("new"));
         let mut watchers = watchers.collect::<io::Result<Vec<_>>>()?;
@@ -131,7 +141,7 @@ impl Bench<'_> {
         })
     }
 
-    fn mcp_query(&self) -> io::Result<f64> {
+    fn mcp_queries(&self) -> io::Result<Vec<f64>> {
         let (mut client, name) = (BlockingClient::connect(self.grpc)?, &self.prefix);
         let schema = json!({"type": "object", "properties": {"city": {"type": "string", "description": "The name of a city"}}});
         let tool = |it| json!({"name": format!("tool{it}"), "description": "Returns a forecast", "inputSchema": schema});
@@ -147,6 +157,6 @@ impl Bench<'_> {
         let (query, count) = (json!({"mcpName": name}), self.options.queries);
         let round =
             |_| (0..count).try_for_each(|_| client.call("QueryMcpServerRequest", &query).map(drop));
-        Ok(self.cpu_seconds(round)? / count as f64)
+        self.cpu_seconds(round)
     }
 }
