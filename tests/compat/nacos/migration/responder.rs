@@ -142,6 +142,7 @@ impl NacosResponder {
                 page(self.role.1.map(row).as_slice())
             }
             "v1/ns/operator/switches" | "v3/admin/ns/ops/switches" => self.switches(),
+            "v3/admin/core/loader/current" => json!({}),
             GRAY => return self.version_by_tag(target),
             "v1/cs/history" if self.release == NacosRelease::V1 => page(&[]),
             "v1/cs/history" => return Some(self.without(target, &[])),
