@@ -17,6 +17,7 @@ use rollcall_meta_core::auth::{Permission, Rights};
 use rollcall_meta_core::config_store::{
     ConfigAttributes, ConfigEntry, ConfigKey, ConfigRefusal, ConfigStore, InvalidConfigKey,
 };
+use rollcall_protocol::message::ToMessage;
 use rollcall_protocol::nacos::ai::Object;
 use rollcall_protocol::nacos::{Instance, NacosService};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
@@ -119,7 +120,7 @@ impl NewEntry<'_> {
     }
 }
 
-fn malformed(message: impl Into<String>) -> Refusal {
+fn malformed(message: impl ToMessage) -> Refusal {
     Refusal::new(RefusalKind::Malformed, message)
 }
 

@@ -14,6 +14,8 @@ use rollcall_meta_core::config_store::{
     declared_address_list,
 };
 use rollcall_meta_core::namespaces;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::Name;
 use rollcall_protocol::nacos::config_store::{ConfigName, ConfigPublish, response};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
@@ -135,11 +137,9 @@ pub fn kind_of(entry: &ConfigEntry) -> &str {
 }
 
 /// Why SDKs cannot receive this content. Only a restore or a rollback may store it.
-pub fn size_warning(content: &str) -> Option<String> {
+pub fn size_warning(content: &str) -> Option<Message> {
     let (bytes, limit) = (response::queried_bytes(content), limits::CONFIG_SDK_MESSAGE_BYTES);
-    (bytes > limit).then(|| format!(
-        "escaped as JSON, the content takes about {bytes} bytes, but Nacos SDKs accept gRPC messages of up to {limit} bytes by default, and the Java SDK then reads null; split the entry"
-    ))
+    (bytes > limit).then(|| message!("content_exceeds_sdk", "escaped as JSON, the content takes about {bytes} bytes, but Nacos SDKs accept gRPC messages of up to {limit} bytes by default, and the Java SDK then reads null; split the entry", bytes, limit))
 }
 
 /// Checks a client's request to publish the entry `key`, and returns its command.
@@ -161,7 +161,7 @@ pub fn put_command(
         ("", tag) => Some(GrayRule::tag(tag)?),
         (addresses, _) => {
             ConfigPart::BetaAddresses.check(addresses.len())?;
-            let malformed = |why: String| Refusal::new(RefusalKind::Malformed, why);
+            let malformed = |why| Refusal::new(RefusalKind::Malformed, why);
             Some(GrayRule::beta(&declared_address_list(addresses).map_err(malformed)?)?)
         }
     };

@@ -48,10 +48,10 @@ use std::time::Duration;
 
 use rollcall_cluster::exchange::ToSession;
 use rollcall_cluster::peer_message::PeerMessage;
-use rollcall_cluster::slots::OwnerReport;
-use rollcall_cluster::slots::SlotTable;
+use rollcall_cluster::slots::{OwnerReport, SlotTable};
 use rollcall_meta_core::membership::AbsentNode;
 use rollcall_protocol::machine::{Instant, Machine, Now, earliest};
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
 use rollcall_protocol::model::tombstones::Tombstones;
@@ -270,7 +270,7 @@ impl Data {
     }
 
     /// Why this shard is degraded, for health checks.
-    pub fn degraded_reason(&self) -> Option<String> {
+    pub fn degraded_reason(&self) -> Option<Message> {
         let missing = self.state.retention.degraded_reason().filter(|_| self.cluster.is_none());
         self.state.journal.degraded_reason().or(missing)
     }

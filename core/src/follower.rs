@@ -36,9 +36,11 @@ mod remote;
 
 use std::collections::BTreeMap;
 
+use self::cause::shortened;
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::cluster::ClusterId;
 use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::message::ToMessage;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 use rollcall_protocol::support::budget::ConsumerShare;
 
@@ -169,7 +171,13 @@ impl Follower {
     }
 
     /// Handles a failed attempt or a lost connection.
-    pub fn on_closed(&mut self, now: Now, dial: DialId, reason: &str) {
+    pub fn on_closed(&mut self, now: Now, dial: DialId, reason: impl ToMessage) {
+        let reason = reason.into_message();
+        let reason = if shortened(&reason).len() < reason.len() {
+            shortened(&reason).into_message()
+        } else {
+            reason
+        };
         self.on_dial(now, dial, |center, context| center.reconnect(now, reason, context));
     }
 

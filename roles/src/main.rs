@@ -288,7 +288,12 @@ fn serve(flags: Flags) -> Result<(), Error> {
     };
     log::start(&config.log, Box::new(source)).map_err(Error::Log)?;
     host::prepare(&mut config)?;
-    for warning in config.warnings().iter().chain(config.ignored_inputs()) {
+    for warning in config
+        .warnings()
+        .iter()
+        .map(|it| it.as_str())
+        .chain(config.ignored_inputs().map(String::as_str))
+    {
         tracing::warn!(target: "rollcall", "{warning}");
     }
     tracing::info!(target: "rollcall", version = rollcall::version(), "starting");

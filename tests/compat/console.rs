@@ -1,12 +1,19 @@
 //! The console in a real browser.
 
+mod confirmations;
 mod drafts;
 mod editor;
+mod forms;
+mod freshness;
 mod languages;
+mod narrow;
 mod oidc;
 mod sign_ins;
 mod teams;
 mod transfers;
+mod versions;
+mod visit;
+mod ways_back;
 
 use rollcall_tests::browser::Browser;
 use rollcall_tests::config_store;

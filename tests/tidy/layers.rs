@@ -32,7 +32,7 @@ const ORDER: [(&str, &[&str]); 6] = [
     ),
     ("core/meta/src", &["auth", "*", "limits"]),
     ("core/cluster/src", &["pressure", "stats", "*", "admission", "history", "limits"]),
-    ("core/protocol/src", &["*", "model", "encoding", "support", "machine", "limits"]),
+    ("core/protocol/src", &["*", "model", "encoding", "message", "support", "machine", "limits"]),
     (
         "roles/base/src",
         &[

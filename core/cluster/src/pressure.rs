@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 /// The report of one node, as other nodes and the admin API get it in JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -53,20 +55,28 @@ pub struct PressureTracker {
 
 impl NodePressure {
     /// What operators should know, as phrases that follow the node's name. Empty if nothing limits it.
-    pub fn phrases(&self) -> Vec<String> {
+    pub fn phrases(&self) -> Vec<Message> {
         let shedding = self.is_shedding.then(|| {
             let cause = match (self.throttling_cpu_quota, self.cpu_quota) {
-                (Some(_), _) => "",
-                (None, Some(_)) => "; it is within its CPU quota",
-                (None, None) => "; it has no CPU quota",
+                (Some(_), _) => Message::default(),
+                (None, Some(_)) => message!("within_cpu_quota", "; it is within its CPU quota"),
+                (None, None) => message!("without_cpu_quota", "; it has no CPU quota"),
             };
-            format!("sheds load: it refuses requests that it cannot answer in time{cause}")
+            message!(
+                "sheds_load",
+                "sheds load: it refuses requests that it cannot answer in time{cause}",
+                cause
+            )
         });
-        let limit = self
-            .reached_connection_limit
-            .map(|limit| format!("has reached its connection limit of {limit}"));
+        let limit = self.reached_connection_limit.map(|limit| {
+            message!("at_connection_limit", "has reached its connection limit of {limit}", limit)
+        });
         let throttled = self.throttling_cpu_quota.map(|cpus| {
-            format!("is throttled by a CPU quota of {} CPUs", (cpus * 1e3).round() / 1e3)
+            message!(
+                "throttled",
+                "is throttled by a CPU quota of {cpus} CPUs",
+                cpus = (cpus * 1e3).round() / 1e3
+            )
         });
         [shedding, limit, throttled].into_iter().flatten().collect()
     }

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{MetaCommand, MetaState, reserved};
 use crate::limits;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::DataInfoId;
 
 /// A stored list of client addresses.
@@ -45,15 +47,24 @@ impl AddressList {
     }
 
     /// Parses a stored list. A blank text is an empty list. The error completes "the list …".
-    pub fn parse(text: &str) -> Result<Vec<IpAddr>, String> {
+    pub fn parse(text: &str) -> Result<Vec<IpAddr>, Message> {
         if text.trim().is_empty() {
             return Ok(Vec::new());
         }
-        let stored: StoredList = serde_json::from_str(text)
-            .map_err(|error| format!("must be {{\"ips\":[…]}} with IP addresses: {error}"))?;
+        let stored: StoredList = serde_json::from_str(text).map_err(|error| {
+            message!(
+                "address_list_invalid",
+                "must be {\"ips\":[…]} with IP addresses: {error}",
+                error
+            )
+        })?;
         let (ips, limit) = (stored.ips.unwrap_or_default(), limits::ADDRESS_LIST_MAX);
         if ips.len() > limit {
-            return Err(format!("must have at most {limit} addresses"));
+            return Err(message!(
+                "address_list_too_long",
+                "must have at most {limit} addresses",
+                limit
+            ));
         }
         Ok(ips.iter().map(IpAddr::to_canonical).collect())
     }

@@ -5,6 +5,7 @@
 //! with the same new one.
 
 pub mod deleted_namespaces;
+pub mod draft_ends;
 pub mod purges;
 pub mod sign_outs;
 mod table;
@@ -17,6 +18,8 @@ use serde::{Deserialize, Serialize};
 use super::{MetaCommand, MetaState, time_scale};
 use crate::limits;
 use rollcall_cluster::link::Roles;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::DataInfoId;
 
 /// The group under which the values are recorded.
@@ -58,6 +61,7 @@ pub fn is_record(id: &DataInfoId) -> bool {
             || *id == nacos_tokens_id()
             || *id == upgrade_end::id()
             || purges::TABLE.has_id(id)
+            || draft_ends::TABLE.has_id(id)
             || sign_outs::TABLE.has_id(id)
             || deleted_namespaces::TABLE.has_id(id))
 }
@@ -155,16 +159,14 @@ impl ConfiguredSettings {
 
     /// Describes each value that the cluster overrides. A node may leave a setting that does not
     /// concern it at the default.
-    pub fn differences(self, roles: Roles, settings: &MetaState) -> Vec<String> {
+    pub fn differences(self, roles: Roles, settings: &MetaState) -> Vec<Message> {
         let difference = |setting: ClusterSetting| {
             let (own, recorded) = (self.get(setting), setting.recorded(settings)?);
             let is_unset = !setting.concerns(roles) && own == Self::default().get(setting);
             let is_overridden = setting == ClusterSetting::Copies && settings.replicas().is_some();
             let key = setting.key();
             (own != recorded && !is_unset && !is_overridden).then(|| {
-                format!(
-                    "{key} is {own} on this node, but the cluster uses {recorded}; set the same value on all nodes"
-                )
+                message!("health_setting_differs", "{key} is {own} on this node, but the cluster uses {recorded}; set the same value on all nodes", key, own, recorded)
             })
         };
         let all = ClusterSetting::ALL.into_iter();

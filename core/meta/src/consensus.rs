@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::cluster::{ClusterCommand, ClusterState, CommandResult};
 use super::config_store::{ConfigChange, ConfigStore};
 use crate::UnfilteredConfigs;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::NodeId;
 
 /// An index in the command log. Some indexes hold entries that the state machine never sees.
@@ -95,18 +97,36 @@ pub enum Leadership {
 
 /// Why a proposal is not known to be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub enum NotCommitted {
     /// No leader is reachable. The proposal will never be committed.
-    #[error("no Raft leader: a majority of the meta nodes must be up and reachable")]
     NoLeader,
     /// Too many proposals are in flight. The proposal will never be committed.
-    #[error("too many commands are in progress; retry later")]
     Busy,
     /// The leader was lost before it responded. The proposal may be committed, now or later.
-    #[error("the Raft leader was lost before it responded; the command may still be applied")]
     Unknown,
     /// This node cannot write its log. The proposal will never be committed.
-    #[error("this meta node cannot write its Raft log")]
     #[serde(rename = "Broken")]
     LogFailed,
+}
+
+impl ToMessage for NotCommitted {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::NoLeader => message!(
+                "no_leader",
+                "no Raft leader: a majority of the meta nodes must be up and reachable"
+            ),
+            Self::Busy => {
+                message!("too_many_commands", "too many commands are in progress; retry later")
+            }
+            Self::Unknown => message!(
+                "leader_lost",
+                "the Raft leader was lost before it responded; the command may still be applied"
+            ),
+            Self::LogFailed => {
+                message!("raft_log_unwritable", "this meta node cannot write its Raft log")
+            }
+        }
+    }
 }

@@ -51,6 +51,8 @@ use config_store::{
     BatchContext, ConfigBatch, ConfigCommand, ConfigKey, ConfigRefusal, ConfigResult, EntryLayout,
     HistoryCursor,
 };
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 
@@ -390,9 +392,9 @@ pub enum Effect {
 
 /// Why a command was refused. The state is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub enum MetaRefusal {
     /// The stored value is at least as new.
-    #[error("version {given} is not newer than {held}")]
     NotNewer {
         /// The stored version.
         held: i64,
@@ -400,37 +402,66 @@ pub enum MetaRefusal {
         given: i64,
     },
     /// The maximum number of values is reached.
-    #[error("the limit of {limit} stored values is reached")]
     TooManyValues {
         /// The maximum number of values.
         limit: usize,
     },
     /// The values would exceed their total size limit.
-    #[error("the stored values would exceed the limit of {limit} bytes")]
     TooManyBytes {
         /// The limit in bytes.
         limit: usize,
     },
     /// A list of addresses would be too long.
-    #[error("the list would exceed the limit of {limit} addresses")]
     TooManyAddresses {
         /// The maximum number of addresses.
         limit: usize,
     },
     /// The id belongs to a registry setting, which has its own command.
-    #[error("{data_info_id} is a reserved setting: change it through its own endpoint")]
     Reserved {
         /// The reserved id.
         data_info_id: DataInfoId,
     },
     /// Sessions may stop only while pushes are stopped, so that clients do not see each other
     /// disappear.
-    #[error("pushes are still enabled: stop them first with /stopPushDataSwitch/open")]
     NotStopped,
     /// A command about config entries was refused.
-    #[error(transparent)]
     Config(ConfigRefusal),
     /// A quota is full. Only upgraded settings return it.
-    #[error(transparent)]
     Full(state::StorageFull),
+}
+
+impl ToMessage for MetaRefusal {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::NotNewer { held, given } => {
+                message!("value_outdated", "version {given} is not newer than {held}", given, held)
+            }
+            Self::TooManyValues { limit } => message!(
+                "stored_value_limit",
+                "the limit of {limit} stored values is reached",
+                limit
+            ),
+            Self::TooManyBytes { limit } => message!(
+                "stored_bytes_limit",
+                "the stored values would exceed the limit of {limit} bytes",
+                limit
+            ),
+            Self::TooManyAddresses { limit } => message!(
+                "address_list_limit",
+                "the list would exceed the limit of {limit} addresses",
+                limit
+            ),
+            Self::Reserved { data_info_id } => message!(
+                "value_reserved",
+                "{data_info_id} is a reserved setting: change it through its own endpoint",
+                data_info_id
+            ),
+            Self::NotStopped => message!(
+                "pushes_enabled",
+                "pushes are still enabled: stop them first with /stopPushDataSwitch/open"
+            ),
+            Self::Config(cause) => cause.to_message(),
+            Self::Full(cause) => cause.to_message(),
+        }
+    }
 }

@@ -36,14 +36,15 @@ use super::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, ClusterStat
 use super::cluster_settings::ConfiguredSettings;
 use super::consensus::{ConsensusEvent, Leadership, LogIndex, ProposalId};
 use super::{MetaState, drained};
-use crate::MetaCommand;
-use crate::limits;
+use crate::{MetaCommand, limits};
 use rollcall_cluster::load::{LoadSigns, LoadWatch};
 use rollcall_protocol::machine::{Instant, Machine, Now};
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::NodeId;
 
-pub use absent::{AbsentNode, forget_absent_node};
-pub use absent::{failed_session_nodes, lacks_session_node, silent_session_nodes};
+pub use absent::{
+    AbsentNode, failed_session_nodes, forget_absent_node, lacks_session_node, silent_session_nodes,
+};
 pub use cores::CoreWatch;
 pub use event::{Action, EvacuationRound, Event, LocalStatus, Notice, Source};
 pub use failover_room::{ClientMemory, FailoverRoom, NodeMemory, Shortfall};
@@ -326,7 +327,7 @@ impl Membership {
     }
 
     /// The cluster-wide settings that this node's configuration disagrees with.
-    pub fn setting_differences(&self) -> &[String] {
+    pub fn setting_differences(&self) -> &[Message] {
         self.health.setting_differences()
     }
 

@@ -1,5 +1,7 @@
 //! Nacos namespaces: what an id means, which ids may be created, and those that were, in the admin settings.
 
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::tools::namespace_name;
 use rollcall_protocol::nacos::tools::namespaces::{NamespaceInfo, check_id};
@@ -16,13 +18,25 @@ pub const DEFAULT_ALIASES: [&str; 2] = [DEFAULT_NAMESPACE, "null"];
 
 /// Why no namespace can be created with an id.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub enum UnusableId {
     /// The id is too long, or has a character that is not allowed.
-    #[error("{0}")]
-    Invalid(String),
+    Invalid(Message),
     /// Config or naming clients mean the default namespace by it.
-    #[error("namespace {0} already exists: clients take this id for the default namespace")]
     Default(String),
+}
+
+impl ToMessage for UnusableId {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::Invalid(cause) => cause.to_message(),
+            Self::Default(id) => message!(
+                "namespace_is_default",
+                "namespace {id} already exists: clients take this id for the default namespace",
+                id
+            ),
+        }
+    }
 }
 
 /// Whether an id is another name of the default namespace.

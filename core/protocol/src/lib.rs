@@ -32,5 +32,6 @@ pub mod refusal;
 pub mod encoding;
 pub mod limits;
 pub mod machine;
+pub mod message;
 pub mod model;
 pub mod support;

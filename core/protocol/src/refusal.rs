@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::message;
+use crate::message::{Message, ToMessage};
 use crate::nacos::request::NacosRequestError;
 
 /// The class of a refusal.
@@ -82,7 +84,7 @@ pub struct Refusal {
     /// The class, which selects the error code.
     pub kind: RefusalKind,
     /// The text for the client and the log.
-    pub message: String,
+    pub message: Message,
     /// Set if the caller lacks a permission. Only the audit log gets it.
     #[serde(skip)]
     pub denial: Option<Box<Denial>>,
@@ -97,8 +99,9 @@ pub struct Denial {
 }
 
 impl Refusal {
-    pub fn new(kind: RefusalKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), denial: None }
+    /// A text without a key is only for clients. The console cannot translate it.
+    pub fn new(kind: RefusalKind, message: impl ToMessage) -> Self {
+        Self { kind, message: message.into_message(), denial: None }
     }
 
     /// Names the user and the object if this is a denial that has none yet.
@@ -112,8 +115,10 @@ impl Refusal {
     /// The refusal of a credential whose address must wait.
     pub fn throttled(wait: Duration) -> Self {
         let seconds = wait.as_secs() + 1;
-        let message = format!(
-            "too many failed authentication attempts from this address; try again in {seconds} s"
+        let message = message!(
+            "too_many_attempts",
+            "too many failed authentication attempts from this address; try again in {seconds} s",
+            seconds
         );
         Self::new(RefusalKind::Throttled, message)
     }

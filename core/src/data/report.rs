@@ -1,10 +1,12 @@
 //! What a data shard reports to the operator.
 
+use rollcall_protocol::message::Message;
+
 /// A change in the shard's health that an operator should know about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataReport {
     /// The disk has failed or is persistently slow, for this reason. Pushes do not wait for it.
-    JournalDegraded(String),
+    JournalDegraded(Message),
     /// Everything is on disk again.
     JournalRecovered,
     /// The restart grace period is extended, because most publishers have not come back.

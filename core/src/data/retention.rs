@@ -59,6 +59,8 @@ use rollcall_cluster::deadlines::{GraceGroup, SlotDeadlines};
 use rollcall_cluster::slots::{Slot, SlotTable};
 use rollcall_meta_core::membership::AbsentNode;
 use rollcall_protocol::machine::{Instant, Now, earliest};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::model::publisher::{Holder, Publisher};
 
@@ -266,13 +268,18 @@ impl Retention {
     }
 
     /// Describes the missing publishers while the restart grace period is extended.
-    pub(super) fn degraded_reason(&self) -> Option<String> {
+    pub(super) fn degraded_reason(&self) -> Option<Message> {
         let ComebackPhase::Running(Comeback { is_extended: true, awaited, .. }) = self.comeback
         else {
             return None;
         };
         let left = self.awaited_count;
-        Some(format!("{left} of {awaited} publishers have not registered again since the restart"))
+        Some(message!(
+            "health_awaiting",
+            "{left} of {awaited} publishers have not registered again since the restart",
+            left,
+            awaited
+        ))
     }
 
     /// Whether the scan that renews uncertain lists can make progress.

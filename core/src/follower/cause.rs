@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::Name;
 
 use crate::session::introduction::ServerStatus;
@@ -11,29 +13,58 @@ use crate::session::introduction::ServerStatus;
 const MESSAGE_CHARS_MAX: usize = 300;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub(super) enum Cause {
-    #[error("unreachable: {0}")]
-    Unreachable(Arc<str>),
-    #[error("its address leads to this cluster")]
+    Unreachable(Message),
     OwnCluster,
-    #[error("it is the same cluster as data center {0}")]
     SecondName(Name),
-    #[error("it has blacklisted or disabled this node as a subscriber")]
     Blocked,
-    #[error("it has stopped pushes")]
     PushesStopped,
-    #[error("the server is cut off from its cluster")]
     Degraded,
-    #[error("it refused the subscription: {0}")]
     Refused(Arc<str>),
-    #[error("this node has no memory for the list; see [session] published_bytes_max")]
     NoMemory,
-    #[error("it has not sent the list")]
     Unanswered,
-    #[error("the server has only an older or partial list")]
     Behind,
-    #[error("it was rebuilt or has lost the list; the former providers stay while they may return")]
     Rebuilt,
+}
+
+impl ToMessage for Cause {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::Unreachable(cause) => {
+                message!("center_unreachable", "unreachable: {cause}", cause)
+            }
+            Self::OwnCluster => message!("center_is_own", "its address leads to this cluster"),
+            Self::SecondName(name) => message!(
+                "center_is_duplicate",
+                "it is the same cluster as data center {name}",
+                name
+            ),
+            Self::Blocked => message!(
+                "center_blacklisted",
+                "it has blacklisted or disabled this node as a subscriber"
+            ),
+            Self::PushesStopped => message!("center_pushes_stopped", "it has stopped pushes"),
+            Self::Degraded => message!("center_cut_off", "the server is cut off from its cluster"),
+            Self::Refused(detail) => message!(
+                "center_subscription_refused",
+                "it refused the subscription: {detail}",
+                detail
+            ),
+            Self::NoMemory => message!(
+                "center_no_memory",
+                "this node has no memory for the list; see [session] published_bytes_max"
+            ),
+            Self::Unanswered => message!("center_no_list", "it has not sent the list"),
+            Self::Behind => {
+                message!("center_older_list", "the server has only an older or partial list")
+            }
+            Self::Rebuilt => message!(
+                "center_rebuilt",
+                "it was rebuilt or has lost the list; the former providers stay while they may return"
+            ),
+        }
+    }
 }
 
 impl Cause {

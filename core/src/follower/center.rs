@@ -12,6 +12,8 @@
 use rollcall_client_core::ServerEvent;
 use rollcall_meta_core::centers::{Center, is_discovery};
 use rollcall_protocol::machine::{Instant, Now, earliest};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::support::backoff::Backoff;
@@ -151,7 +153,9 @@ impl FollowedCenter {
         let hides_nacos = connection.hides_nacos;
         let messages = match connection.receive(now.monotonic, bytes) {
             Ok(messages) => messages,
-            Err(reason) => return self.reconnect(now, &reason, context),
+            Err(reason) => {
+                return self.reconnect(now, Message::verbatim(shortened(&reason)), context);
+            }
         };
         for message in messages {
             match message {
@@ -214,7 +218,11 @@ impl FollowedCenter {
                 || status.hides_nacos != connection.hides_nacos
                 || former.is_some_and(|it| Some(it) != status.cluster)
             {
-                return self.reconnect(now, "the server's status has changed", context);
+                return self.reconnect(
+                    now,
+                    message!("center_status_changed", "the server's status has changed"),
+                    context,
+                );
             }
         }
         connection.on_introduced(&introduction);
@@ -236,7 +244,11 @@ impl FollowedCenter {
         match (refusal, connection.is_subscribed()) {
             (Some(cause), is_subscribed) => {
                 if is_subscribed {
-                    self.reconnect(now, "the cluster is refused", context);
+                    self.reconnect(
+                        now,
+                        message!("center_cluster_refused", "the cluster is refused"),
+                        context,
+                    );
                 }
                 self.fail_all(now, cause, context);
             }
@@ -262,7 +274,7 @@ impl FollowedCenter {
     }
 
     /// Ends the connection or the attempt, and schedules the next.
-    pub(super) fn reconnect(&mut self, now: Now, reason: &str, context: &mut FollowerContext) {
+    pub(super) fn reconnect(&mut self, now: Now, reason: Message, context: &mut FollowerContext) {
         match self.phase.connection().filter(|it| !it.is_identifying()).map(|it| it.opened_at) {
             Some(at) if now.monotonic.since(at) >= limits::LINK_HEALTHY_AFTER => {
                 self.backoff.reset()
@@ -275,7 +287,7 @@ impl FollowedCenter {
             }
             None => {
                 self.failures = 0;
-                self.fail_all(now, Cause::Unreachable(shortened(reason)), context);
+                self.fail_all(now, Cause::Unreachable(reason), context);
             }
         }
         self.close(now, context);
@@ -319,12 +331,20 @@ impl FollowedCenter {
     pub(super) fn handle_timeout(&mut self, now: Now, context: &mut FollowerContext) {
         match &self.phase {
             CenterPhase::Dialing { until, .. } if *until <= now.monotonic => {
-                self.reconnect(now, "the connection attempt timed out", context);
+                self.reconnect(
+                    now,
+                    message!("center_connect_timeout", "the connection attempt timed out"),
+                    context,
+                );
             }
             CenterPhase::Open(it) if it.deadline() <= now.monotonic => {
                 match it.is_identifying() && it.has_responded() {
                     true => self.on_introduction(now, Introduction::default(), context),
-                    false => self.reconnect(now, "the server does not respond", context),
+                    false => self.reconnect(
+                        now,
+                        message!("center_silent", "the server does not respond"),
+                        context,
+                    ),
                 }
             }
             _ => {}
@@ -402,7 +422,11 @@ impl FollowedCenter {
             self.departures = 0;
         } else if connection.opened_at + stay <= now.monotonic {
             self.departures = self.departures.saturating_add(1);
-            return self.reconnect(now, "another server may have newer lists", context);
+            return self.reconnect(
+                now,
+                message!("center_other_server", "another server may have newer lists"),
+                context,
+            );
         }
         for service in connection.next_audited(now.monotonic, &self.lists) {
             self.lists.update(&service, &mut context.memory, |list, _| {

@@ -4,6 +4,8 @@ use std::mem::Discriminant;
 use std::sync::Arc;
 
 use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::Name;
 use rollcall_protocol::model::version::DatumVersion;
 
@@ -98,13 +100,18 @@ impl RemoteState {
         self.introduction.as_ref().is_some_and(|it| it.data_center.as_ref() != Some(&self.name))
     }
 
-    fn warning(&self) -> Option<String> {
+    fn warning(&self) -> Option<Message> {
         let introduction = self.introduction.as_ref()?;
-        let no_id = "it reports no cluster id, so a rebuild or a second name may go unnoticed";
+        let no_id = message!(
+            "center_no_cluster_id",
+            "it reports no cluster id, so a rebuild or a second name may go unnoticed"
+        );
         match &introduction.data_center {
-            None => Some("it has not reported its identity".to_owned()),
-            Some(name) if self.is_misnamed() => Some(format!("it reports the name {name:?}")),
-            Some(_) => introduction.status.is_none().then(|| no_id.to_owned()),
+            None => Some(message!("center_no_identity", "it has not reported its identity")),
+            Some(name) if self.is_misnamed() => {
+                Some(message!("center_other_name", "it reports the name {name:?}", name))
+            }
+            Some(_) => introduction.status.is_none().then_some(no_id),
         }
     }
 
@@ -140,7 +147,7 @@ impl RemoteState {
             refused: lists.counts().refused,
             stale: lists.counts().stale,
             problem: problem.map(|(cause, since, service)| CenterProblem {
-                cause: cause.to_string(),
+                cause: cause.to_message(),
                 age_ms: ms(now.since(since)),
                 service,
             }),

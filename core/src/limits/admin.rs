@@ -61,6 +61,10 @@ pub const CONSOLE_SAMPLES_MAX: usize = 121;
 pub const CONSOLE_EVENTS_MAX: usize = 100;
 /// Maximum number of rows on a console page.
 pub const CONSOLE_ROWS_MAX: usize = 50;
+/// How many services an open page of the console may scan per second on average. Its refreshes are spaced accordingly.
+pub const CONSOLE_SCANNED_SERVICES_PER_SECOND: u64 = 600;
+/// How many scanned services cost as much as counting the healthy instances of one.
+pub const CONSOLE_HEALTH_COST: u64 = 5;
 /// Number of recent changes that a core records to find the most frequently changing services: 64
 /// KiB.
 pub const RECENT_CHANGES_MAX: usize = 4_096;

@@ -1,5 +1,6 @@
 //! What the follower of one core reports about another data center.
 
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 use serde::{Deserialize, Serialize};
 
@@ -19,13 +20,13 @@ pub struct CenterReport {
     /// The oldest problem of the connection or of a list.
     pub problem: Option<CenterProblem>,
     /// Something that an operator should correct, although the lists are served.
-    pub warning: Option<String>,
+    pub warning: Option<Message>,
 }
 
 /// Why the lists of a data center are not current.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CenterProblem {
-    pub cause: String,
+    pub cause: Message,
     /// How long it has lasted.
     pub age_ms: u64,
     /// One affected service, unless the problem affects all.

@@ -5,10 +5,13 @@
 //! request also has a [`ServerStatus`], as JSON in its `message`.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use rollcall_meta_core::cluster::ClusterId;
 use rollcall_protocol::bolt::{Frame, Head, Kind, Protocol};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::Name;
 use rollcall_protocol::sofa::{
     SyncConfigRequest, SyncConfigResponse, sync_config_request, sync_config_response,
@@ -106,9 +109,11 @@ impl Introduction {
     }
 
     /// Fails if the server should know its cluster, but does not yet.
-    pub fn check_joined(&self) -> Result<(), &'static str> {
+    pub fn check_joined(&self) -> Result<(), Message> {
         match self.status {
-            Some(ServerStatus { cluster: None, .. }) => Err("the node has not joined its cluster"),
+            Some(ServerStatus { cluster: None, .. }) => {
+                Err(message!("center_not_joined", "the node has not joined its cluster"))
+            }
             _ => Ok(()),
         }
     }

@@ -14,6 +14,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use hyper::body::{Body as _, Frame, SizeHint};
+use rollcall_protocol::message::Message;
 
 use super::HttpResponse;
 use super::deferred::DeferredResponse;
@@ -41,7 +42,7 @@ type Producer = Option<Pin<Box<dyn Future<Output = Result<(), Interrupted>>>>>;
 /// body for complete.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Interrupted(pub String);
+pub struct Interrupted(pub Message);
 
 /// Where a producer puts its pieces.
 #[derive(Debug)]

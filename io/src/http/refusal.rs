@@ -5,6 +5,7 @@ use std::net::Shutdown;
 use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
+use rollcall_protocol::refusal::RefusalKind;
 use socket2::SockRef;
 
 use super::{HttpBody, HttpResponse, head};
@@ -58,7 +59,8 @@ impl HttpRefusal {
     }
 
     fn json(&self) -> String {
-        format!("{{\"success\":false,\"message\":\"{}\"}}", self.message)
+        let code = RefusalKind::from_http_status(self.status.as_u16()).as_str();
+        format!(r#"{{"success":false,"message":"{}","code":"{code}"}}"#, self.message)
     }
 }
 

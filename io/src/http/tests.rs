@@ -13,6 +13,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::mpsc;
 use std::thread::JoinHandle;
 
+use rollcall_protocol::message::Message;
 use socket2::{Domain, Socket, Type};
 
 use super::*;
@@ -131,7 +132,7 @@ async fn echo(request: HttpRequest) -> HttpResponse {
         "/broken" => HttpBody::produced(async |mut sink: Sink| {
             sink.send(Bytes::from_static(b"begun")).await;
             sink.send(Bytes::from_static(b"more")).await;
-            Err(Interrupted("a core went away".into()))
+            Err(Interrupted(Message::verbatim("a core went away")))
         })
         .await
         .expect("the first piece"),
@@ -153,9 +154,11 @@ async fn echo(request: HttpRequest) -> HttpResponse {
         }
         "/never" => std::future::pending().await,
         "/refused" => {
-            match HttpBody::produced(async |_| Err(Interrupted("nobody there".into()))).await {
+            match HttpBody::produced(async |_| Err(Interrupted(Message::verbatim("nobody there"))))
+                .await
+            {
                 Ok(_) => HttpBody::whole("unexpected"),
-                Err(Interrupted(why)) => HttpBody::whole(why),
+                Err(Interrupted(why)) => HttpBody::whole(why.to_string()),
             }
         }
         path => {
@@ -347,7 +350,7 @@ fn an_oversize_body_is_answered_413_and_the_answer_arrives() {
         assert!(text.starts_with("HTTP/1.1 413 "), "{text}");
         assert!(
             text.ends_with(
-                "{\"success\":false,\"message\":\"the body is longer than 1000 bytes\"}"
+                "{\"success\":false,\"message\":\"the body is longer than 1000 bytes\",\"code\":\"too_large\"}"
             ),
             "{text}"
         );
@@ -517,7 +520,7 @@ fn a_connection_is_refused_when_all_are_at_work() {
     assert!(refused.starts_with("HTTP/1.1 503 "), "{refused}");
     assert!(refused.contains("x-content-type-options: nosniff"));
     assert!(
-        refused.ends_with("{\"success\":false,\"message\":\"too many HTTP connections, retry\"}")
+        refused.ends_with("{\"success\":false,\"message\":\"too many HTTP connections, retry\",\"code\":\"unavailable\"}")
     );
 }
 

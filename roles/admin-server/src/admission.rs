@@ -14,11 +14,14 @@ use rollcall_admin::auth::tickets::with_bearer;
 use rollcall_base::http::access::bearer;
 use rollcall_base::http::reply::ApiError;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, RequestHead, Urgency};
+use rollcall_protocol::message;
+use rollcall_protocol::message::ToMessage;
 
 use super::AdminServer;
 
-const ENDED: ApiError =
-    ApiError::Unauthorized { why: "the sign-in or the credential of this request has ended" };
+const ENDED: ApiError = ApiError::Unauthorized {
+    why: message!("credential_ended", "the sign-in or the credential of this request has ended"),
+};
 
 /// How a request with a credential was admitted.
 pub(super) struct Admission {
@@ -79,7 +82,7 @@ impl Admission {
         let (head, mut body) = response.into_parts();
         let guarded = HttpBody::produced(move |mut sink| async move {
             while let Some(frame) = poll_fn(|it| Pin::new(&mut body).poll_frame(it)).await {
-                self.renew(&admin).map_err(|error| Interrupted(error.to_string()))?;
+                self.renew(&admin).map_err(|error| Interrupted(error.to_message()))?;
                 sink.send(frame?.into_data().unwrap_or_default()).await;
                 sink.flush().await;
             }

@@ -26,9 +26,7 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use hyper::Method;
-use rollcall_admin::Role;
 use rollcall_admin::api::{self, ApiCall};
-use rollcall_admin::auth;
 use rollcall_admin::auth::access::{self, AdminGrant};
 use rollcall_admin::auth::audit::AuditLog;
 use rollcall_admin::auth::route_policy::{ConfigUse, RoutePolicy};
@@ -40,6 +38,7 @@ use rollcall_admin::node::{AdminNode, NodePhase};
 use rollcall_admin::operations::{history, public_names};
 use rollcall_admin::queries::scoped::ScopedNode;
 use rollcall_admin::queries::{gather, survey};
+use rollcall_admin::{Role, auth};
 use rollcall_base::admin_client::port_hint::PortHint;
 use rollcall_base::http::access::{AccessPolicy, bearer};
 use rollcall_base::http::params::Params;
@@ -55,10 +54,18 @@ use rollcall_io::http::{
     HttpServer, HttpService, Preparation, RequestHead, Urgency,
 };
 use rollcall_meta_core::config_store::ConfigAuthor;
+use rollcall_protocol::message;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use admission::Admission;
 use routes::RouteMatch;
+
+const STARTING: ApiError = ApiError::Unavailable {
+    why: message!(
+        "starting",
+        "this node is starting and waiting for its cluster; see /api/cluster"
+    ),
+};
 
 pub use routes::is_nacos_admin_path;
 
@@ -173,7 +180,10 @@ impl AdminServer {
         self.access.check_client(head, peer, &self.node.meta())?;
         let to_clients = to_clients.filter(|_| self.node.facts().phase == NodePhase::Serving);
         let to_clients = to_clients.ok_or_else(|| ApiError::Unavailable {
-            why: "this node is not serving clients; use another session node".into(),
+            why: message!(
+                "not_serving",
+                "this node is not serving clients; use another session node"
+            ),
         })?;
         Ok(Admitted::Handoff(to_clients.clone()))
     }
@@ -245,9 +255,7 @@ impl AdminServer {
         let outcome = if let Some(error) = malformed {
             Err(error)
         } else if route.needs_cores && self.node.facts().phase == NodePhase::Starting {
-            Err(ApiError::Unavailable {
-                why: "this node is starting and waiting for its cluster; see /api/cluster".into(),
-            })
+            Err(STARTING)
         } else if names_hidden_entry(route.policy, &call) {
             Err(READ_DENIED)
         } else {

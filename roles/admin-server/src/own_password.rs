@@ -12,6 +12,8 @@ use rollcall_console as console;
 use rollcall_console::{PageContext, password, paths};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::AccessKey;
+use rollcall_protocol::message;
+use rollcall_protocol::message::ToMessage;
 
 use super::AdminServer;
 
@@ -21,7 +23,7 @@ pub(super) async fn change(admin: &AdminServer, call: &ApiCall) -> HttpResponse 
     try_change(admin, &context, call).await.unwrap_or_else(|error| {
         admin.on_rejected(call.port, &call.request.head, call.request.peer, &error);
         let page = password::render(&context, Some(&error));
-        reply::with_result(page, ChangeResult::Refused(error.to_string()))
+        reply::with_result(page, ChangeResult::Refused(error.to_message()))
     })
 }
 
@@ -40,10 +42,14 @@ async fn try_change(
     let born_ms = AccessKey::find(&node.meta(), name).map_or(0, |key| key.born_ms);
     let login = Login { name, password: current, peer: call.request.peer };
     if !login.is_current(node, policy).await.map_err(|wait| ApiError::TooManyAttempts { wait })? {
-        return Err(ApiError::Forbidden { why: "the current password is wrong" });
+        return Err(ApiError::Forbidden {
+            why: message!("current_password_wrong", "the current password is wrong"),
+        });
     }
     if chosen.matches(current) {
-        return Err(ApiError::Invalid { why: "the new password is the current one".to_owned() });
+        return Err(ApiError::Invalid {
+            why: message!("password_unchanged", "the new password is the current one"),
+        });
     }
     let change =
         AccessChange::SetOwnPassword { name: name.into(), password: chosen.clone(), born_ms };

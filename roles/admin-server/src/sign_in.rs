@@ -23,10 +23,12 @@ use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead, Urgency};
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{AccessKey, AdminRole};
 use rollcall_meta_core::cluster_settings::sign_outs::SignOuts;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 
 use super::{AdminServer, menu};
 
-const INVALID_SECRET: &str = "wrong name or password";
+const INVALID_SECRET: Message = message!("wrong_credentials", "wrong name or password");
 /// The name under which password managers have stored what they send as `secret`.
 const PLACEHOLDER_NAME: &str = "operator";
 
@@ -228,10 +230,12 @@ pub(super) async fn sign_out(
         let end =
             |state: &MetaState| Ok(Ok(SignOuts::command(state, &key_name, expires_ms, now_ms)));
         let ended =
-            settings::change(node, end).await.unwrap_or_else(|error| Err(error.to_string()));
+            settings::change(node, end).await.unwrap_or_else(|error| Err(error.to_message()));
         ended.map_err(|cause| ApiError::Unavailable {
-            why: format!(
-                "the sign-out is not confirmed, so you may still be signed in; try again: {cause}"
+            why: message!(
+                "sign_out_failed",
+                "the sign-out is not confirmed, so you may still be signed in; try again: {cause}",
+                cause
             ),
         })?;
     }

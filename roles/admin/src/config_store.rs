@@ -16,6 +16,7 @@ pub mod gray;
 pub mod import;
 mod listed;
 pub(crate) mod namespace_reuse;
+pub mod namespaces;
 pub mod purge;
 pub mod record;
 pub mod removal;
@@ -38,6 +39,8 @@ use rollcall_meta_core::config_store::{
     ConfigCondition, ConfigEntry, ConfigKey, ConfigStore, ConfigVersion, ConfigWrite, VersionPage,
     VersionQuery,
 };
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 
 use crate::node::{
     AdminNode, LargeResponsePermit, Pending, ProposalError, ProposalOutcome, QueryError,
@@ -47,11 +50,6 @@ pub use editor::{ConfigEdit, ConfigEditor};
 pub use listed::ListedEntry;
 pub use scoped::{PROPOSE_DENIED, READ_DENIED, ScopedConfigs, WRITE_DENIED};
 
-/// How the error for an entry that does not exist begins.
-pub const NO_SUCH_ENTRY: &str = "no config entry";
-/// How the error for a version that does not exist begins.
-pub const NO_SUCH_VERSION: &str = "no version";
-const CHANGED: &str = "was changed or deleted: its content does not have the expected MD5";
 const PERMIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A node with its config store. No method checks a permission, so no handler gets this type.
@@ -86,7 +84,7 @@ fn read<T>(
     lookup: impl Fn(&ConfigStore) -> Option<T>,
 ) -> Result<Option<T>, ApiError> {
     let found = node.configs().read(lookup);
-    found.map_err(|error| ApiError::Unavailable { why: error.to_string() })
+    found.map_err(|error| ApiError::Unavailable { why: error.to_message() })
 }
 
 /// The entry with this key.
@@ -113,9 +111,10 @@ pub fn condition(md5: Option<&str>, if_absent: bool) -> Result<ConfigCondition, 
         (None, false) => Ok(ConfigCondition::Any),
         (None, true) => Ok(ConfigCondition::Absent),
         (Some(md5), false) => Ok(ConfigCondition::Md5(md5.to_ascii_lowercase().into())),
-        (Some(_), true) => {
-            Err(invalid("a request must not have both ifMd5 and ifAbsent".to_owned()))
-        }
+        (Some(_), true) => Err(invalid(message!(
+            "conditions_conflict",
+            "a request must not have both ifMd5 and ifAbsent"
+        ))),
     }
 }
 
@@ -136,10 +135,25 @@ pub async fn wait_for_permit(
 
 fn no_such_entry(key: &ConfigKey) -> ApiError {
     let (data_id, group, namespace) = (key.data_id(), key.group(), key.namespace());
-    let why = format!("{NO_SUCH_ENTRY} {data_id} in group {group} of namespace {namespace}");
+    let why = message!(
+        "no_entry",
+        "no config entry {data_id} in group {group} of namespace {namespace}",
+        data_id,
+        group,
+        namespace
+    );
     ApiError::NoSuchItem { why }
 }
 
-fn invalid(why: String) -> ApiError {
+fn invalid(why: Message) -> ApiError {
     ApiError::Invalid { why }
+}
+
+/// The conflict of a write whose MD5 condition does not hold.
+fn md5_conflict(entry: impl ToMessage) -> Message {
+    message!(
+        "entry_md5_differs",
+        "config entry {entry} was changed or deleted: its content does not have the expected MD5",
+        entry
+    )
 }

@@ -30,6 +30,7 @@ use rollcall_meta_core::config_store::{
 };
 use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal, MetaState, UnfilteredConfigs};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::lifetime::Registered;
 use rollcall_protocol::model::listeners::{ListenerList, ListenerRow};
 use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId, RegisterId, Scope};
@@ -577,7 +578,7 @@ impl AdminNode for FakeNode {
         self.queries.set(self.queries.get() + 1);
         Box::pin(std::future::ready(match self.unresponsive {
             Some(unresponsive) if unresponsive == core => {
-                Err(QueryError { core: Some(core), why: "it is busy".into() })
+                Err(QueryError { core: Some(core), why: Message::verbatim("it is busy") })
             }
             _ => Ok(self.answer(core, query)),
         }))
@@ -627,12 +628,12 @@ impl AdminNode for FakeNode {
         unreachable!("the fake node is not in a cluster")
     }
 
-    fn change_meta(&self, _: NodeId, _: bool) -> Pending<Result<(), String>> {
+    fn change_meta(&self, _: NodeId, _: bool) -> Pending<Result<(), Message>> {
         unreachable!("the fake node is not in a cluster")
     }
 
-    fn recover(&self) -> Pending<Result<RecoveryPoint, String>> {
-        Box::pin(std::future::ready(Err("the fake node is not in a cluster".to_owned())))
+    fn recover(&self) -> Pending<Result<RecoveryPoint, Message>> {
+        Box::pin(std::future::ready(Err(Message::verbatim("the fake node is not in a cluster"))))
     }
 
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {

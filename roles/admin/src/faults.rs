@@ -5,6 +5,8 @@
 
 mod nodes;
 
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::NodeId;
 
 use super::node::{ClusterFacts, NodeFacts, NodePhase, SlotFacts, label};
@@ -16,7 +18,7 @@ pub(crate) use nodes::{unhealthy_nodes, voter_down, voter_label};
 pub struct Fault {
     pub kind: FaultKind,
     /// One sentence for the operator.
-    pub text: String,
+    pub text: Message,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,8 +42,8 @@ impl FaultKind {
         (Self::ReplicasMissing, "replicas_missing"),
     ];
 
-    fn with(self, text: impl Into<String>) -> Fault {
-        Fault { kind: self, text: text.into() }
+    fn with(self, text: Message) -> Fault {
+        Fault { kind: self, text }
     }
 }
 
@@ -64,12 +66,21 @@ pub fn all(inputs: HealthInputs<'_>) -> Vec<Fault> {
         None => of_standalone_node(facts),
     };
     faults.extend(match facts.phase {
-        NodePhase::Starting => Some(FaultKind::NodeUnready.with("the queried node is starting")),
-        NodePhase::Draining => Some(FaultKind::NodeUnready.with("the queried node is stopping")),
+        NodePhase::Starting => Some(
+            FaultKind::NodeUnready
+                .with(message!("queried_starting", "the queried node is starting")),
+        ),
+        NodePhase::Draining => Some(
+            FaultKind::NodeUnready
+                .with(message!("queried_stopping", "the queried node is stopping")),
+        ),
         NodePhase::Serving => None,
     });
     if inputs.is_push_stopped {
-        let text = "pushes are stopped by an operator: subscribers receive no updates";
+        let text = message!(
+            "pushes_stopped",
+            "pushes are stopped by an operator: subscribers receive no updates"
+        );
         faults.push(FaultKind::PushesStopped.with(text));
     }
     if let Some(slots) = cluster.and_then(|cluster| cluster.slots.as_ref()) {
@@ -79,7 +90,7 @@ pub fn all(inputs: HealthInputs<'_>) -> Vec<Fault> {
 }
 
 /// Why this node is unready or degraded, the most serious reason first.
-pub fn own_reasons(facts: &NodeFacts) -> Vec<String> {
+pub fn own_reasons(facts: &NodeFacts) -> Vec<Message> {
     let reasons = facts.unready_reason.iter().chain(&facts.degraded_reasons);
     reasons.cloned().collect()
 }
@@ -97,8 +108,8 @@ pub(super) fn own_state(facts: &NodeFacts) -> &'static str {
 fn of_standalone_node(facts: &NodeFacts) -> Vec<Fault> {
     let unready = facts.unready_reason.iter();
     let degraded = facts.degraded_reasons.iter();
-    let unready = unready.map(|why| FaultKind::NodeUnready.with(why));
-    let degraded = degraded.map(|why| FaultKind::NodeDegraded.with(why));
+    let unready = unready.map(|why| FaultKind::NodeUnready.with(why.clone()));
+    let degraded = degraded.map(|why| FaultKind::NodeDegraded.with(why.clone()));
     unready.chain(degraded).collect()
 }
 
@@ -114,20 +125,31 @@ fn of_nodes(facts: &NodeFacts, cluster: &ClusterFacts, silent: &[NodeId]) -> Vec
     let others = unhealthy.iter().filter(|it| !down_voters.contains(&it.id));
     let others = others.map(|node| {
         let (label, id) = (format!("{} ({})", node.name, node.address), node.id.0);
-        let reasons = node.reasons.join("; ");
+        let reasons = Message::join(node.reasons.clone());
         match (node.is_down, node.is_ready) {
-            (true, _) => FaultKind::NodeDown.with(format!(
-                "node {label} is down: start it, or remove it with `rollcall forget {id:016x}`"
+            (true, _) => FaultKind::NodeDown.with(message!(
+                "node_down",
+                "node {label} is down: start it, or remove it with `rollcall forget {id}`",
+                label,
+                id = format_args!("{id:016x}")
             )),
-            (_, false) => {
-                FaultKind::NodeUnready.with(format!("node {label} is unready: {reasons}"))
-            }
-            _ => FaultKind::NodeDegraded.with(format!("node {label} is degraded: {reasons}")),
+            (_, false) => FaultKind::NodeUnready.with(message!(
+                "node_unready",
+                "node {label} is unready: {reasons}",
+                label,
+                reasons
+            )),
+            _ => FaultKind::NodeDegraded.with(message!(
+                "node_degraded",
+                "node {label} is degraded: {reasons}",
+                label,
+                reasons
+            )),
         }
     });
     let mut faults: Vec<_> = others.collect();
     if !cluster.is_up_to_date {
-        let text = "the queried node is not in sync with the cluster";
+        let text = message!("queried_behind", "the queried node is not in sync with the cluster");
         faults.push(FaultKind::NodeUnready.with(text));
     }
     let down = |&id: &NodeId| FaultKind::NodeDown.with(voter_down(&voter_label(cluster, id), id));
@@ -138,7 +160,8 @@ fn of_nodes(facts: &NodeFacts, cluster: &ClusterFacts, silent: &[NodeId]) -> Vec
         let others = cluster.nodes.iter().filter(|it| it.id != cluster.node);
         let members = others.filter(|it| silent.contains(&it.id));
         let unexplained = members.filter(|it| entry(it.id).is_none_or(|it| it.is_ready));
-        let texts = unexplained.map(|it| format!("node {} is not responding", label(it)));
+        let texts = unexplained
+            .map(|it| message!("node_silent", "node {node} is not responding", node = label(it)));
         faults.extend(texts.map(|text| FaultKind::NodeDown.with(text)));
     }
     faults
@@ -157,14 +180,14 @@ fn voters(cluster: &ClusterFacts) -> Vec<NodeId> {
 fn of_slots(slots: &SlotFacts) -> impl Iterator<Item = Fault> {
     let (unserved, lacking) = (slots.unserved, slots.lacking_copies);
     let incomplete = (unserved > 0).then(|| {
-        FaultKind::SlotsIncomplete.with(format!(
-            "{unserved} slots are incomplete: their new owners are loading, and their pushes are delayed"
-        ))
+        FaultKind::SlotsIncomplete.with(message!("slots_incomplete", "{unserved} slots are incomplete: their new owners are loading, and their pushes are delayed", unserved))
     });
     let missing = (lacking > 0).then(|| {
-        FaultKind::ReplicasMissing.with(format!(
-            "{lacking} slots are under-replicated: they have fewer than {} copies",
-            slots.expected_copies
+        FaultKind::ReplicasMissing.with(message!(
+            "slots_under_replicated",
+            "{lacking} slots are under-replicated: they have fewer than {copies} copies",
+            lacking,
+            copies = slots.expected_copies
         ))
     });
     incomplete.into_iter().chain(missing)

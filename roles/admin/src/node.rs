@@ -2,7 +2,6 @@
 
 use std::cell::Ref;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
@@ -27,6 +26,8 @@ use rollcall_meta_core::membership::{AbsentNode, Shortfall, UnhealthyNode};
 use rollcall_meta_core::state::OversizedSetting;
 use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::{CoreId, DataInfoId, Name, NodeId};
 use rollcall_protocol::support::listing_memory::ListingMemory;
 use rollcall_raft::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
@@ -111,11 +112,11 @@ pub trait AdminNode: 'static {
     fn set_state(&self, node: NodeId, state: NodeState) -> Pending<Result<(), ProposalError>>;
 
     /// Starts or stops the meta role on a cluster node. The error is the reason for the operator.
-    fn change_meta(&self, node: NodeId, runs_meta: bool) -> Pending<Result<(), String>>;
+    fn change_meta(&self, node: NodeId, runs_meta: bool) -> Pending<Result<(), Message>>;
 
     /// Restarts the cluster from this node's state after a majority of meta nodes was permanently
     /// lost.
-    fn recover(&self) -> Pending<Result<RecoveryPoint, String>>;
+    fn recover(&self) -> Pending<Result<RecoveryPoint, Message>>;
 
     /// Counts a change that exceeded a limit and was not proposed.
     fn on_setting_refused(&self) {}
@@ -170,13 +171,13 @@ pub struct NodeFacts {
     /// The process start time, in Unix milliseconds.
     pub started_ms: u64,
     /// The reasons why the node is degraded although it serves.
-    pub degraded_reasons: Vec<String>,
+    pub degraded_reasons: Vec<Message>,
     /// Why the node cannot serve although it has started, with the remedy.
-    pub unready_reason: Option<String>,
+    pub unready_reason: Option<Message>,
     /// Whether the node is cut off from its cluster, and serves its last known lists.
     pub is_isolated: bool,
     /// Settings that are accepted but risky or deprecated. They do not affect health.
-    pub warnings: Arc<[String]>,
+    pub warnings: Arc<[Message]>,
     /// The I/O runtime in use: `io_uring` or `epoll`.
     pub runtime: &'static str,
     /// The version and commit of this process.
@@ -332,12 +333,14 @@ pub struct ClusterFacts {
 
 impl ClusterFacts {
     /// The warning that the loss of a session node would not fit. It is no fault, because all clients are served.
-    pub fn failover_warning(&self) -> Option<String> {
+    pub fn failover_warning(&self) -> Option<Message> {
         let Shortfall { lost, missing_bytes } = self.failover_shortfall?;
         let node = label(self.nodes.iter().find(|it| it.id == lost)?);
-        Some(format!(
-            "no room for a failover: if node {node} fails, the other session nodes lack {} KiB of memory for its clients, and providers leave their lists; add a session node, or raise [session] published_bytes_max",
-            missing_bytes.div_ceil(1_024)
+        Some(message!(
+            "no_room_for_failover",
+            "no room for a failover: if node {node} fails, the other session nodes lack {size} KiB of memory for its clients, and providers leave their lists; add a session node, or raise [session] published_bytes_max",
+            node,
+            size = missing_bytes.div_ceil(1_024)
         ))
     }
 
@@ -382,48 +385,62 @@ pub struct SlotFacts {
 }
 
 /// A query that could not be completed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub struct QueryError {
     /// The core that did not respond, if that is the cause.
     pub core: Option<CoreId>,
     /// The reason.
-    pub why: String,
+    pub why: Message,
 }
 
-impl fmt::Display for QueryError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl ToMessage for QueryError {
+    fn to_message(&self) -> Message {
+        let why = &self.why;
         match self.core {
-            Some(core) => write!(f, "core {} did not respond: {}", core.0, self.why),
-            None => write!(f, "cannot complete the request: {}", self.why),
+            Some(core) => message!(
+                "core_unanswered",
+                "core {core} did not respond: {why}",
+                why,
+                core = core.0
+            ),
+            None => message!("request_incomplete", "cannot complete the request: {why}", why),
         }
     }
 }
 
-impl std::error::Error for QueryError {}
-
 /// Why a command is not confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub enum ProposalError {
     /// The meta state refused the command.
-    #[error("{0}")]
     Refused(MetaRefusal),
     /// The command was not proposed, because a part of it is too large.
-    #[error("{0}")]
     Oversized(OversizedSetting),
     /// The command could not be persisted, for the given reason, and was not applied.
-    #[error("{0}")]
-    NotStored(String),
+    NotStored(Message),
     /// The command is not known to be committed.
-    #[error("{0}")]
     NotCommitted(NotCommitted),
     /// The command was not processed in time.
-    #[error("{0}")]
     NoResponse(QueryError),
     /// An edit of a config entry was applied, and has replaced an attribute that its author had not seen.
-    #[error(
-        "your edit is stored, but it has replaced an attribute that someone else changed at the same moment; the entry's history has their version"
-    )]
     ReplacedChange,
+}
+
+impl ToMessage for ProposalError {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::Refused(cause) => cause.to_message(),
+            Self::Oversized(cause) => cause.to_message(),
+            Self::NotStored(cause) => cause.to_message(),
+            Self::NotCommitted(cause) => cause.to_message(),
+            Self::NoResponse(cause) => cause.to_message(),
+            Self::ReplacedChange => message!(
+                "entry_attribute_replaced",
+                "your edit is stored, but it has replaced an attribute that someone else changed at the same moment; the entry's history has their version"
+            ),
+        }
+    }
 }
 
 impl ProposalError {
@@ -444,7 +461,7 @@ impl ProposalError {
 
 impl From<QueryError> for ApiError {
     fn from(error: QueryError) -> Self {
-        Self::Unavailable { why: error.to_string() }
+        Self::Unavailable { why: error.to_message() }
     }
 }
 
@@ -456,13 +473,13 @@ pub(super) fn split_refusal<T>(
     match result {
         Ok(applied) => Ok(Ok(applied)),
         Err(ProposalError::Refused(refusal)) => Ok(Err(refusal)),
-        Err(ProposalError::Oversized(why)) => Err(ApiError::Invalid { why: why.to_string() }),
+        Err(ProposalError::Oversized(why)) => Err(ApiError::Invalid { why: why.to_message() }),
         Err(ProposalError::NotStored(why)) => Err(ApiError::Unavailable { why }),
         Err(ProposalError::NotCommitted(why)) => {
-            Err(ApiError::Unavailable { why: why.to_string() })
+            Err(ApiError::Unavailable { why: why.to_message() })
         }
         Err(error @ ProposalError::ReplacedChange) => {
-            Err(ApiError::Conflict { why: error.to_string() })
+            Err(ApiError::Conflict { why: error.to_message() })
         }
         Err(ProposalError::NoResponse(error)) => Err(error.into()),
     }

@@ -92,6 +92,8 @@ pub enum HistoryQuery {
     Version(DataInfoId),
     /// To a session or data node: its subscribers, with their acknowledgements.
     Subscribers(HistoryFilter),
+    /// A search whose filter has only a part of the name of a service.
+    SearchByPart(HistoryFilter),
 }
 
 /// What a node asks to move clients between nodes.

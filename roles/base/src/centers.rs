@@ -11,6 +11,8 @@ use rollcall_io::tls::TlsClientFiles;
 use rollcall_meta_core::centers::{is_discovery, uses_tls};
 use rollcall_meta_core::cluster::ClusterId;
 use rollcall_protocol::bolt::{self, Decoded};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::Name;
 
 use crate::admin_client::{AdminClient, Error};
@@ -31,31 +33,37 @@ pub struct RemoteIdentity {
 pub async fn identify(
     server: &str,
     trust: Option<&TlsClientFiles>,
-) -> Result<RemoteIdentity, String> {
+) -> Result<RemoteIdentity, Message> {
     let stream = CenterDialer::new(trust.cloned()).connect(server, 0).await?;
     let introduction = rt::timeout(limits::CENTER_IDENTITY_TIMEOUT, introduction(&stream)).await;
-    let introduction =
-        introduction.ok_or("the server did not report its data center in time")??;
+    let introduction = introduction.ok_or(message!(
+        "center_late_identity",
+        "the server did not report its data center in time"
+    ))??;
     introduction.check_joined()?;
     let cluster = introduction.cluster();
-    let data_center = introduction.data_center.ok_or("the server did not name its data center")?;
+    let data_center = introduction
+        .data_center
+        .ok_or(message!("center_unnamed", "the server did not name its data center"))?;
     Ok(RemoteIdentity { data_center, cluster })
 }
 
-async fn introduction(stream: &OutboundConnection) -> Result<Introduction, String> {
+async fn introduction(stream: &OutboundConnection) -> Result<Introduction, Message> {
     let mut bytes = Vec::new();
     Introduction::write_request(&mut bytes);
-    stream.write_all(&bytes).await.map_err(|it| it.to_string())?;
+    stream.write_all(&bytes).await.map_err(Message::verbatim)?;
     bytes.clear();
     loop {
-        match bolt::decode(&bytes).map_err(|it| format!("not a Bolt port: {it}"))? {
+        match bolt::decode(&bytes).map_err(|it| {
+            message!("center_not_bolt", "not a Bolt port: {reason}", reason = it.to_string())
+        })? {
             Decoded::Frame { frame, len } => match Introduction::read(&frame) {
                 Some(introduction) => return Ok(introduction),
                 None => drop(bytes.drain(..len)),
             },
             Decoded::Incomplete { .. } => {
-                if stream.read(&mut bytes).await.map_err(|it| it.to_string())? == 0 {
-                    return Err("the server closed the connection".to_owned());
+                if stream.read(&mut bytes).await.map_err(Message::verbatim)? == 0 {
+                    return Err(message!("center_closed", "the server closed the connection"));
                 }
             }
         }
@@ -77,27 +85,37 @@ impl CenterDialer {
 
     /// Connects to a configured address. For a discovery address, `turn` selects one of the servers
     /// that it lists.
-    pub async fn connect(&self, address: &str, turn: usize) -> Result<OutboundConnection, String> {
+    pub async fn connect(&self, address: &str, turn: usize) -> Result<OutboundConnection, Message> {
         let server = if is_discovery(address) {
             self.discover(address, turn).await?
         } else {
             address.into()
         };
         let stream = OutboundConnection::connect(&server, limits::LINK_CONNECT_TIMEOUT).await;
-        let stream = stream.map_err(|error| format!("cannot connect to {server}: {error}"))?;
+        let stream = stream.map_err(|error| {
+            message!(
+                "center_cannot_connect",
+                "cannot connect to {server}: {error}",
+                server,
+                error = error.to_string()
+            )
+        })?;
         if uses_tls(address) {
             let started = self.start_tls(&stream, &server).await;
-            started.map_err(|error| format!("TLS with {server} failed: {error}"))?;
+            started.map_err(|error| {
+                message!("center_tls_failed", "TLS with {server} failed: {error}", server, error)
+            })?;
         }
         Ok(stream)
     }
 
     /// Picks a session server from the list that `node` returns. If it does not respond, the
     /// previous list is used.
-    async fn discover(&self, node: &str, turn: usize) -> Result<Box<str>, String> {
+    async fn discover(&self, node: &str, turn: usize) -> Result<Box<str>, Message> {
         let client = AdminClient::anonymous(node.to_owned(), self.trust.clone());
         let request = rt::on_thread(move || client.request("GET", SERVERS_PATH, ""));
-        let mut failure = format!("{node} did not return a list of session servers");
+        let mut failure =
+            message!("center_no_servers", "{node} did not return a list of session servers", node);
         match rt::timeout(limits::CENTER_DISCOVERY_TIMEOUT, request).await.flatten() {
             Some(Ok(response)) => {
                 let servers = response.split(';').filter(|it| it.parse::<Advertise>().is_ok());
@@ -109,17 +127,29 @@ impl CenterDialer {
             // The advice in the text of this error is meant for commands.
             Some(Err(Error::Unreached(_, error))) => {
                 let is_tls_failure = uses_tls(node) && error.kind() == ErrorKind::InvalidData;
-                let advice = "; each data center needs the other's CA in [tls] authority and client_authority";
-                let advice = if is_tls_failure { advice } else { "" };
-                failure = format!("cannot reach {node}: {error}{advice}");
+                let advice = message!(
+                    "center_authority_advice",
+                    "; each data center needs the other's CA in [tls] authority and client_authority"
+                );
+                let advice = if is_tls_failure { advice } else { Message::default() };
+                failure = message!(
+                    "center_cannot_reach",
+                    "cannot reach {node}: {error}{advice}",
+                    node,
+                    error = error.to_string(),
+                    advice
+                );
             }
             Some(Err(error)) => {
                 let text = error.to_string();
                 failure = match text.rsplit_once("; ").filter(|(_, it)| it.contains("--http")) {
-                    Some((cause, _)) => format!(
-                        "{failure}: {cause}; give the discovery port, 9603 by default, or no port"
+                    Some((cause, _)) => message!(
+                        "center_port_advice",
+                        "{failure}: {cause}; give the discovery port, 9603 by default, or no port",
+                        failure,
+                        cause
                     ),
-                    None => format!("{failure}: {text}"),
+                    None => Message::about(failure, Message::verbatim(text)),
                 };
             }
             None => {}
@@ -128,14 +158,18 @@ impl CenterDialer {
         servers.get(turn % servers.len().max(1)).cloned().ok_or(failure)
     }
 
-    async fn start_tls(&self, stream: &OutboundConnection, server: &str) -> Result<(), String> {
-        let missing_authority = "TLS needs a certificate authority: set [tls] authority to the CA file of the remote data center";
+    async fn start_tls(&self, stream: &OutboundConnection, server: &str) -> Result<(), Message> {
+        let missing_authority = message!(
+            "center_needs_authority",
+            "TLS needs a certificate authority: set [tls] authority to the CA file of the remote data center"
+        );
         let trust = self.trust.as_ref().ok_or(missing_authority)?;
         let host = server.rsplit_once(':').map_or(server, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let handshake =
             rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, stream.start_tls(trust, host)).await;
-        let handshake = handshake.ok_or("the handshake timed out")?;
-        handshake.map_err(|error| error.to_string())
+        let handshake =
+            handshake.ok_or(message!("center_handshake_timeout", "the handshake timed out"))?;
+        handshake.map_err(Message::verbatim)
     }
 }

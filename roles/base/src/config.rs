@@ -7,6 +7,8 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use serde::{Serialize, Serializer};
 
 mod access;
@@ -57,7 +59,7 @@ pub use masked::MaskedString;
 pub use meta::MetaConfig;
 pub use misspelled::HTTP_VARIABLE;
 pub use nacos::NacosConfig;
-pub use nacos_image::{LOGIN_ADVICE, NacosImageVariables};
+pub use nacos_image::NacosImageVariables;
 pub use node::{Cores, NodeConfig, RuntimeSetting, TransportSetting};
 pub use session::{CLIENT_PORT, SessionConfig};
 pub use settings::{FlagValue, RawSettings};
@@ -97,7 +99,7 @@ pub struct Config {
     pub displaced: Vec<String>,
     /// Warnings about how the settings were given, such as a misspelled variable.
     #[serde(skip)]
-    pub input_warnings: Vec<String>,
+    pub input_warnings: Vec<Message>,
     /// A line for each key of the file that a variable or flag overrides. That may be intended, so
     /// these are not among the [`Self::warnings`] that the console keeps showing.
     #[serde(skip)]
@@ -183,16 +185,16 @@ impl Config {
     }
 
     /// The setting that allows admin changes without credentials, if one does.
-    pub(crate) fn open_admin_setting(&self) -> Option<&'static str> {
+    pub(crate) fn open_admin_setting(&self) -> Option<Message> {
         if self.access.is_open(Port::Http) {
-            return Some("[access] open contains \"http\"");
+            return Some(message!("open_has_http", "[access] open contains \"http\""));
         }
         let is_allowed = self.admin.allow_unauthenticated_admin == Some(true);
-        is_allowed.then_some("[admin] allow_unauthenticated_admin = true")
+        is_allowed.then(|| Message::verbatim("[admin] allow_unauthenticated_admin = true"))
     }
 
     /// Settings that are allowed, but worth a warning at startup.
-    pub fn warnings(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<Message> {
         [
             self.open_admin_warning(),
             self.unreachable_bolt_warning(),
@@ -213,57 +215,61 @@ impl Config {
         self.overridden_keys.iter().chain(&self.nacos_image.notices)
     }
 
-    fn open_admin_warning(&self) -> Option<String> {
+    fn open_admin_warning(&self) -> Option<Message> {
         let mut http = self.listeners().into_iter().skip(1);
         let (key, listen) = http.find(|(_, listen)| !listen.is_loopback())?;
         self.open_admin_setting().map(|setting| {
-            format!("{key} = {listen} and {setting}: anyone who can reach that port has full admin access")
+            message!("open_admin_port", "{key} = {listen} and {setting}: anyone who can reach that port has full admin access", key, listen = listen.to_string(), setting)
         })
     }
 
     /// Warns if discovery is reachable from other hosts but the Bolt port is not, so that remote
     /// clients always get an empty list.
-    fn unreachable_bolt_warning(&self) -> Option<String> {
+    fn unreachable_bolt_warning(&self) -> Option<Message> {
         let SessionConfig { listen, http, .. } = self.session;
         let is_hidden = listen.is_loopback() && !http.is_loopback();
         (is_hidden && self.node.advertise.is_none()).then(|| {
-            format!(
-                "[session] http = {http} returns an empty server list to other hosts, because [session] listen = {listen} is a loopback address: \
-                 set listen to an address that clients can reach, such as 0.0.0.0:{}, or set [node] advertise",
-                listen.port()
-            )
+            message!("bolt_on_loopback", "[session] http = {http} returns an empty server list to other hosts, because [session] listen = {listen} is a loopback address: set listen to an address that clients can reach, such as 0.0.0.0:{port}, or set [node] advertise", http = http.to_string(), listen = listen.to_string(), port = listen.port())
         })
     }
 
     /// Warns of an IPv6 server address, because Java clients split it at the first colon.
-    fn ipv6_warning(&self) -> Option<String> {
+    fn ipv6_warning(&self) -> Option<Message> {
         let listen = self.session.listen;
-        let must = "Java clients cannot parse an IPv6 address";
+        let must = message!("ipv6_in_java", "Java clients cannot parse an IPv6 address");
         match &self.node.advertise {
-            Some(advertise) => advertise
-                .host()
-                .contains(':')
-                .then(|| format!("[node] advertise = {advertise}: {must}; advertise a host name")),
+            Some(advertise) => advertise.host().contains(':').then(|| {
+                message!(
+                    "ipv6_advertised",
+                    "[node] advertise = {advertise}: {must}; advertise a host name",
+                    advertise = advertise.to_string(),
+                    must
+                )
+            }),
             None => listen.is_specific_ipv6().then(|| {
-                format!("[session] listen = {listen}: {must}; set [node] advertise to a host name")
+                message!(
+                    "ipv6_listened",
+                    "[session] listen = {listen}: {must}; set [node] advertise to a host name",
+                    listen = listen.to_string(),
+                    must
+                )
             }),
         }
     }
 
     /// Warns of cluster settings on a standalone node.
-    fn unused_cluster_warning(&self) -> Option<String> {
+    fn unused_cluster_warning(&self) -> Option<Message> {
         let has_cluster_settings = self.cluster.name.is_some() || self.cluster.has_secret();
         (has_cluster_settings && !self.cluster.is_enabled()).then(|| {
-            "[cluster] name and secret_file have no effect without [cluster] meta (--meta): this node is standalone".to_owned()
+            message!("cluster_settings_unused", "[cluster] name and secret_file have no effect without [cluster] meta (--meta): this node is standalone")
         })
     }
 
     /// Warns of plaintext peer links.
-    fn plaintext_links_warning(&self) -> Option<String> {
+    fn plaintext_links_warning(&self) -> Option<Message> {
         let leaves = self.cluster.is_enabled() && self.cluster.leaves_this_host();
         (leaves && self.tls.links == TlsMode::Off && !self.cluster.has_secret()).then(|| {
-            "traffic between nodes is not encrypted: set [cluster] secret_file unless the network is trusted"
-                .to_owned()
+            message!("links_unencrypted", "traffic between nodes is not encrypted: set [cluster] secret_file unless the network is trusted")
         })
     }
 

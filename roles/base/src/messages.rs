@@ -11,6 +11,7 @@ use rollcall_core::access::Grant;
 use rollcall_core::query::QueryResult;
 use rollcall_core::worker::{CoreReport, SiblingMessage, Ticket, ToCore};
 use rollcall_meta_core::auth::LoginLink;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::CoreId;
 use rollcall_protocol::nacos::InstanceFilter;
 use rollcall_protocol::refusal::Refusal;
@@ -77,7 +78,7 @@ pub enum ToControl {
     /// A report of the worker machine.
     Report(CoreReport),
     /// Why the core is degraded; `None` if it is healthy.
-    Health(CoreId, Option<String>),
+    Health(CoreId, Option<Message>),
     /// A request on behalf of a client, with the number that identifies its response.
     Request(CoreId, u32, ControlRequest),
     /// Record in a key that provisional logins belong to it.

@@ -9,6 +9,8 @@ use rollcall_io::tls::{
     AlpnProtocol, ClientRevocations, FileStamp, LinkTls, PortTls, TlsCredentials, TlsFileError,
     poll_files,
 };
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 use crate::config::{TlsConfig, TlsMode};
 
@@ -82,16 +84,20 @@ impl NodeTls {
     }
 
     /// A warning if the certificate has expired or expires soon.
-    pub fn expiry_warning(&self) -> Option<String> {
+    pub fn expiry_warning(&self) -> Option<Message> {
         let left_ms = self.expires_at_ms()?.saturating_sub(Clock::now().wall_ms);
         let days = Duration::from_millis(left_ms).as_secs() / DAY;
         let when = match left_ms {
-            0 => "has expired, so clients reject it".to_owned(),
-            _ if days < RENEW_BEFORE_DAYS => format!("expires in {days} days"),
+            0 => message!("certificate_expired", "has expired, so clients reject it"),
+            _ if days < RENEW_BEFORE_DAYS => {
+                message!("certificate_expires", "expires in {days} days", days)
+            }
             _ => return None,
         };
-        Some(format!(
-            "the TLS certificate of this node {when}: replace the file named by [tls] certificate"
+        Some(message!(
+            "health_certificate",
+            "the TLS certificate of this node {when}: replace the file named by [tls] certificate",
+            when
         ))
     }
 

@@ -2,8 +2,10 @@
 
 pub mod changes;
 mod forms;
+mod patterns;
 mod permission;
 pub mod roles;
+mod scope;
 pub mod users;
 
 use maud::{Markup, html};
@@ -11,8 +13,8 @@ use rollcall_admin::operations::settings::require_current;
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::auth::{AdminRole, Pattern};
 
-use super::texts::text;
-use super::{PageContext, link, parts, paths};
+use super::texts::{text, translated};
+use super::{PageContext, effects, link, parts, paths};
 
 /// Behind a balancer, the page after a change may come from a node that lacks it.
 async fn await_change(context: &PageContext<'_>) -> Result<(), ApiError> {
@@ -47,7 +49,7 @@ fn list_heading(context: &PageContext<'_>) -> Markup {
 }
 
 fn done_notice(context: &PageContext<'_>) -> Markup {
-    html! { @if context.value("done").is_some() { (parts::done_notice(0)) } }
+    html! { @if context.value("done").is_some() { (parts::done_notice(0)) (effects::recall(context)) } }
 }
 
 fn admin_role_name(role: AdminRole) -> &'static str {
@@ -64,18 +66,11 @@ pub(super) fn admin_role_badge(role: AdminRole) -> Markup {
 }
 
 /// The patterns of [all permissions](rollcall_meta_core::auth::Permission::ALL), and the admin role.
-fn patterns(patterns: [&[Pattern]; 5], may: AdminRole) -> Markup {
-    let titles = [
-        "access.may_publish",
-        "access.may_subscribe",
-        "access.may_read",
-        "access.may_write",
-        "common.may_propose_config",
-    ];
+fn permission_list(patterns: [&[Pattern]; 5], may: AdminRole) -> Markup {
     html! { dl.pairs {
-        @for (title, patterns) in titles.into_iter().zip(patterns) { div {
+        @for (title, patterns) in patterns::TITLES.into_iter().zip(patterns) { div {
             dt { (text(title)) }
-            @for pattern in patterns { dd { code { (pattern) } } }
+            @for pattern in patterns { dd { code { (translated(pattern)) } } }
             @if patterns.is_empty() { dd.soft { (text("access.no_pattern")) } }
         } }
         div { dt { (text("common.admin_role")) } dd { @if may > AdminRole::Nothing { (admin_role_badge(may)) } @else { span.soft { (text("common.none")) } } } }

@@ -1,6 +1,7 @@
 //! The console's admin actions. Each has a confirmation page, and then uses the same handler as the
 //! admin API.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use hyper::StatusCode;
@@ -8,11 +9,15 @@ use maud::{Markup, html};
 use rollcall_admin::peer_query::ConnectionFilter;
 use rollcall_admin::queries::survey::connections::local_connections;
 use rollcall_admin::queries::survey::{ConnectionsQuery, survey_cluster};
+use rollcall_base::config::redaction::redact_echo;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{ApiError, ChangeResult, ChangedService};
 use rollcall_io::http::HttpResponse;
+use rollcall_meta_core::RegistrationSide;
+use rollcall_protocol::model::names::Name;
 
-use super::texts::{message, sentence, text};
+use super::shown::Shown;
+use super::texts::{sentence, text, translated};
 use super::{PageContext, RenderedPage, figures, instances, message_page, parts, redirect};
 
 /// An admin action that the console offers.
@@ -94,10 +99,7 @@ pub async fn confirmation(
     if action.is_about_clients() && ips.is_empty() {
         return Err(ApiError::missing("ips"));
     }
-    let affected = match (action.is_about_clients(), ips.parse()) {
-        (true, Ok(ip)) => Some(connected(context, ip, app).await),
-        _ => None,
-    };
+    let (state, connected) = observe(context, action).await;
     Ok(html! {
         section.ask {
             h1 { (action.title()) }
@@ -105,12 +107,16 @@ pub async fn confirmation(
                 p.subject {
                     @if app.is_empty() { b { (ips) } }
                     @else { (sentence!("admin_action.app_at", app = html! { b { (app) } }, addresses = html! { b { (ips) } })) }
-                    @if let Some(affected) = affected { span.soft { (sentence!("admin_action.connected", count = figures::count(affected))) } }
+                    @if let Some(it) = &connected { span.soft { (sentence!("admin_action.connected", count = figures::count(it.count))) } }
+                }
+                @if let Some(it) = connected.filter(|it| app.is_empty() && !it.apps.is_empty()) {
+                    p { (sentence!("admin_action.apps", apps = Vec::from_iter(it.apps).join(", "))) }
                 }
             }
             p { (action.explanation()) }
             @if context.user.may_operate {
                 form method="post" action=(action.path()) {
+                    (state.field())
                     @if !ips.is_empty() { input type="hidden" name="ips" value=(ips); }
                     @if !app.is_empty() { input type="hidden" name="app" value=(app); }
                     button.grave[action.is_disruptive()] { (action.button_label()) }
@@ -121,14 +127,54 @@ pub async fn confirmation(
     })
 }
 
-/// Counts the connections that the action would affect.
-async fn connected(context: &PageContext<'_>, ip: IpAddr, app: &str) -> u64 {
+/// The connections that an action would affect.
+#[derive(Default)]
+struct Connected {
+    count: u64,
+    apps: BTreeSet<Name>,
+}
+
+/// The state that a confirmation shows. It lacks the number of connections, which may change all the time.
+pub async fn shown(context: &PageContext<'_>, action: ConsoleAction) -> Shown {
+    observe(context, action).await.0
+}
+
+async fn observe(context: &PageContext<'_>, action: ConsoleAction) -> (Shown, Option<Connected>) {
+    let [ips, app] = ["ips", "app"].map(|name| context.value(name).unwrap_or_default());
+    let connected = match ips.parse() {
+        Ok(ip) if action.is_about_clients() => Some(connected(context, ip, app).await),
+        _ => None,
+    };
+    let settings = context.node.meta();
+    let state = match action {
+        ConsoleAction::StopPushing | ConsoleAction::ResumePushing => {
+            Shown::of(settings.is_push_stopped())
+        }
+        ConsoleAction::PauseMoves | ConsoleAction::ResumeMoves => {
+            Shown::of(settings.is_rebalancing_paused())
+        }
+        ConsoleAction::DisableClients | ConsoleAction::EnableClients => {
+            let sides = [RegistrationSide::Publisher, RegistrationSide::Subscriber];
+            let addresses = ips.split([',', ';']).filter_map(|it| it.trim().parse().ok());
+            let off = addresses.map(|ip| sides.map(|side| settings.is_client_off(side, ip, app)));
+            let apps = connected.as_ref().filter(|_| action.is_disruptive()).map(|it| &it.apps);
+            Shown::of((Vec::from_iter(off), apps))
+        }
+    };
+    (state, connected)
+}
+
+async fn connected(context: &PageContext<'_>, ip: IpAddr, app: &str) -> Connected {
     let filter = ConnectionFilter::at(ip, app);
     let survey = ConnectionsQuery(filter.clone());
     let results =
         survey_cluster(context.node, survey, local_connections(context.node, &filter)).await;
-    let counts = results.by_node.iter().map(|(_, connected)| connected.count);
-    counts.fold(0, u64::saturating_add)
+    let mut all = Connected::default();
+    for (_, found) in results.by_node {
+        all.count = all.count.saturating_add(found.count);
+        all.apps.extend(found.first.rows.into_values().filter_map(|it| it.app));
+    }
+    all
 }
 
 /// Converts the outcome of an admin change into a redirect or an error page, unless it is a page.
@@ -142,7 +188,7 @@ pub fn result_page(outcome: Result<HttpResponse, ApiError>, params: &Params) -> 
         Some(ChangeResult::Refused(why)) => message_page(
             StatusCode::CONFLICT,
             text("admin_action.rejected"),
-            &html! { p { (message(why)) } },
+            &html! { p { (redact_echo(&translated(why))) } },
         ),
         Some(ChangeResult::Applied(affected)) => {
             redirect(&format!("/console/operators?met={affected}"))

@@ -17,7 +17,18 @@ pub(super) struct Choice<'a> {
 }
 
 pub(super) fn choice(label: &str, name: &str, selected: &str, choices: &[Choice<'_>]) -> Markup {
-    field(label, name, selected, choices, &html! { option value="" { (text("common.all")) } })
+    optional_choice(label, name, selected, choices, text("common.all"))
+}
+
+/// Like [`choice`], with another label for the option that selects nothing.
+pub(super) fn optional_choice(
+    label: &str,
+    name: &str,
+    selected: &str,
+    choices: &[Choice<'_>],
+    without: &str,
+) -> Markup {
+    field(label, name, selected, choices, &html! { option value="" { (without) } })
 }
 
 /// Like [`choice`], without the option for all values.

@@ -27,6 +27,12 @@ pub(crate) fn show(
 ) -> Markup {
     let mut lines = faults::node_lines(&context.node.facts(), cluster, silent);
     lines.sort_by(|one, other| one.node.name.cmp(&other.node.name));
+    // Only a leader takes the slots from a dead node, so the table may still name it.
+    let is_known = cluster.leader.is_some()
+        && !lines.iter().any(|it| {
+            silent.contains(&it.node.id)
+                && cluster.slots.as_ref().is_some_and(|slots| slots.held.contains_key(&it.node.id))
+        });
     html! {
         h2 { (text("nodes.title")) " " span.soft { (lines.len()) } }
         div.wide { table #nodes.dense {
@@ -37,7 +43,7 @@ pub(crate) fn show(
             } }
             tbody { @for line in &lines { (row(context, cluster, line, counts.get(&line.node.id))) } }
         } }
-        @if let Some(slots) = &cluster.slots { (show_slots(context, slots)) }
+        @if let Some(slots) = &cluster.slots { (show_slots(context, slots, is_known)) }
         (meta(cluster))
     }
 }
@@ -89,7 +95,7 @@ fn state_name(state: &'static str) -> &'static str {
     }
 }
 
-fn show_slots(context: &PageContext<'_>, slots: &SlotFacts) -> Markup {
+fn show_slots(context: &PageContext<'_>, slots: &SlotFacts, is_known: bool) -> Markup {
     let unsettled = [
         (slots.moving, "nodes.moving"),
         (slots.incomplete, "nodes.loading"),
@@ -100,9 +106,9 @@ fn show_slots(context: &PageContext<'_>, slots: &SlotFacts) -> Markup {
     let worst = unsettled.iter().map(|(count, _)| *count).max().unwrap_or_default();
     html! {
         h2 { (text("nodes.slots")) " " span.soft { (figures::count(slots.count as u64)) } }
-        (plot::share(slots.count - worst.min(slots.count), slots.count))
-        @if worst == 0 { p { (sentence!("nodes.settled", count = slots.replica_count)) } }
-        @else { ul { @for (count, key) in some {
+        @if is_known { (plot::share(slots.count - worst.min(slots.count), slots.count)) } @else { p.notice { (text("nodes.slots_unknown")) } }
+        @if worst == 0 && is_known { p { (sentence!("nodes.settled", count = slots.replica_count)) } }
+        @if worst > 0 { ul { @for (count, key) in some {
             li { (sentence!(key, count = html! { b { (figures::count(*count as u64)) } })) }
         } } }
         @if context.node.meta().is_rebalancing_paused() { p.notice { (text("nodes.paused")) } }

@@ -4,6 +4,7 @@ pub mod ai;
 mod batch;
 mod comparison;
 pub mod copy;
+mod deeds;
 pub mod deletion;
 mod disclosure;
 pub mod draft_page;
@@ -14,6 +15,7 @@ mod form;
 pub mod gray;
 pub mod import;
 pub mod listeners;
+pub mod namespace;
 pub mod namespace_list;
 pub mod proposal;
 pub mod purge;
@@ -22,14 +24,13 @@ pub mod versions;
 mod viewer;
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 
 use hyper::StatusCode;
 use maud::{Markup, Render, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::config_store::search::{ConfigSearch, FoundConfigs};
 use rollcall_admin::config_store::versions::key_in;
-use rollcall_admin::config_store::{ListedEntry, ScopedConfigs};
+use rollcall_admin::config_store::{ListedEntry, removal};
 use rollcall_admin::operations::config_checks::background;
 use rollcall_base::config_store::secrets::MASK;
 use rollcall_base::http::reply::ApiError;
@@ -37,12 +38,14 @@ use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, DEFAULT_NAMESPACE};
+use rollcall_protocol::message::Message;
 
 use self::disclosure::Disclosure;
 use self::form::AS_DRAFT;
 use self::viewer::content;
 use super::namespaces::Namespace;
-use super::texts::{message, sentence, text};
+use super::shown::Shown;
+use super::texts::{sentence, text, translated};
 use super::{
     PageContext, account_menu, figures, html_response, layout, link, parts, paths, redirect,
 };
@@ -52,10 +55,12 @@ const TITLE: &str = "frame.configuration";
 /// How the history and the audit log name changes that are made here.
 const PROTOCOL: &str = "console";
 
-/// `POST /console/config/delete?namespace=&group=&dataId=&ifMd5=`.
-pub async fn delete(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+/// `POST /console/config/delete?namespace=&group=&dataId=`.
+pub async fn delete(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let configs = context.configs;
     let key = key_in(configs, &call.params).await?;
-    configs.editor(PROTOCOL).remove(&key, call.params.raw("ifMd5")).await?;
+    Shown::check(context, async || all_versions(context, &key)).await?;
+    configs.editor(PROTOCOL).remove_seen(&key).await?;
     Ok(redirect(&link(paths::CONFIGS, &[("done", "true")])))
 }
 
@@ -82,7 +87,7 @@ pub async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         h1 { (text(TITLE)) " " span.soft { (figures::count(total as u64)) } }
         @if context.value("done").is_some() { (batch::done_notice(context)) }
         (list_links(context, &search))
-        (drafts::waiting_notice(context))
+        (drafts::notices(context))
         (gray::in_progress(context))
         form.search role="search" {
             (Namespace::OfConfig.field(context, search.namespace, namespaces))
@@ -252,21 +257,23 @@ fn missed_notice(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
 }
 
 /// Shows a warning that the API also reports.
-fn warning_notice(warning: impl Display) -> Markup {
-    html! { p.notice role="alert" { (sentence!("common.warning_warning", warning = message(warning))) } }
+fn warning_notice(warning: Message) -> Markup {
+    html! { p.notice role="alert" { (sentence!("common.warning_warning", warning = translated(warning))) } }
 }
 
 fn fact_list(facts: &[(&str, &str)]) -> Markup {
     html! { dl.pairs { @for (name, value) in facts { @if !value.is_empty() { div { dt { (name) } dd { (value) } } } } } }
 }
 
+/// The state of an entry with its gray versions.
+fn all_versions(context: &PageContext<'_>, key: &ConfigKey) -> Result<Shown, ApiError> {
+    Ok(Shown::of(removal::preview(context.configs, key)?.map(|it| it.checksum)))
+}
+
 pub async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let key = context.configs.key_in(context.params)?;
-    let entry = context.configs.find(&key, "")?;
-    let mut target = entry_link(paths::CONFIG_DELETE, &key);
-    if let Some(entry) = entry.readable() {
-        target += &format!("&ifMd5={}", entry.md5());
-    }
+    context.configs.find(&key, "")?;
+    let target = entry_link(paths::CONFIG_DELETE, &key);
     let gray_count = context.configs.gray_versions(&key).len();
     Ok(html! { section.ask {
         h1 { (text("entry.delete_title")) }
@@ -276,7 +283,7 @@ pub async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiEr
         } }
         p { (sentence!("entry.delete_effects", advice = text("entry.can_restore"))) }
         @if context.configs.may_write(&key) {
-            form method="post" action=(target) {
+            form method="post" action=(all_versions(context, &key)?.bind(&target)) {
                 button.grave { (text("entry.delete")) }
                 a.button.quiet href=(entry_link(paths::CONFIG, &key)) { (text("common.cancel")) }
             }

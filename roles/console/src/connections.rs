@@ -48,7 +48,11 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         for (address, row) in connected.first.rows {
             if let Some(entry) = all.entry(address) {
                 // A host can use one source port for its connections to several nodes.
-                entry.or_default().push((name.clone(), row));
+                entry.or_default().push((
+                    name.clone(),
+                    row,
+                    connected.further.get(&address).copied(),
+                ));
             }
         }
     }
@@ -75,8 +79,8 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
                     @if context.user.may_operate { th scope="col" { span.unseen { (text("common.actions")) } } }
                 } }
                 tbody { @for (address, connections) in &rows {
-                    @for (node, connection) in connections {
-                        (row(context, *address, connection, is_clustered.then_some(&**node)))
+                    @for (node, connection, further) in connections {
+                        (row(context, *address, connection, *further, is_clustered.then_some(&**node)))
                     }
                 } }
             } }
@@ -105,6 +109,7 @@ fn row(
     context: &PageContext<'_>,
     address: SocketAddr,
     row: &ConnectionRow,
+    further: Option<u64>,
     node: Option<&str>,
 ) -> Markup {
     let app = row.app.as_deref().unwrap_or_default();
@@ -115,7 +120,10 @@ fn row(
     let is_off = sides.map(|side| meta_state.is_client_off(side, address.ip(), app));
     let is_off = is_off.contains(&true);
     html! { tr {
-        th scope="row" { (address) @if is_off { " " span.badge { (text("connections.disabled")) } } }
+        th scope="row" {
+            (address) @if is_off { " " span.badge { (text("connections.disabled")) } }
+            @if let Some(further) = further { " " span.badge.plain { (sentence!("connections.merged", count = figures::count(further + 1))) } }
+        }
         td { (app) }
         td { (row.zone.as_deref().unwrap_or_default()) }
         td title=[library] { (protocol.map_or(&*row.protocol, |(_, display_name)| display_name)) }

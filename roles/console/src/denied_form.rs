@@ -11,7 +11,7 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
 
-use super::texts::{message, sentence, text};
+use super::texts::{sentence, text, translated};
 use super::{ROOT, SIGN_IN, error_page, is_console_path, message_page};
 
 /// The fields that a user has not typed.
@@ -60,7 +60,7 @@ pub fn page(error: &ApiError, request: &HttpRequest) -> HttpResponse {
     };
     let target = request.head.uri.path_and_query().map_or(ROOT, |target| target.as_str());
     let content = html! {
-        p { (message(redact_echo(&error.to_string()))) }
+        p { (redact_echo(&translated(error))) }
         p.notice role="alert" {
             @let sign_in = html! { a href=(SIGN_IN) target="_blank" { (text("frame.sign_in_elsewhere")) } };
             (sentence!("frame.form_returned", sign_in = sign_in))

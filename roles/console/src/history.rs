@@ -10,10 +10,13 @@ use std::rc::Rc;
 use rollcall_admin::faults;
 use rollcall_admin::node::{AdminNode, ClusterFacts, NodePhase, label};
 use rollcall_admin::queries::gather::stats;
+use rollcall_base::admin_api::services::ServiceTotals;
 use rollcall_cluster::stats::Stats;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::NodeId;
 
 use super::figures;
@@ -23,6 +26,8 @@ use super::figures;
 pub struct RecentHistory {
     pub(crate) samples: VecDeque<LoadSample>,
     pub(crate) events: VecDeque<ClusterEvent>,
+    /// The totals of all services, and until when pages use them.
+    pub(crate) service_totals: Option<(ServiceTotals, Instant)>,
     last: Option<ObservedState>,
 }
 
@@ -33,6 +38,8 @@ pub(crate) struct LoadSample {
     pub(crate) published: u64,
     pub(crate) pushed: u64,
     pub connections: u64,
+    /// The services that this node stores.
+    pub(crate) datums: u64,
 }
 
 impl LoadSample {
@@ -42,6 +49,7 @@ impl LoadSample {
             published: stats.requests_publish + stats.requests_unpublish,
             pushed: stats.pushes_sent,
             connections: stats.connections,
+            datums: stats.datums,
         }
     }
 }
@@ -50,8 +58,7 @@ impl LoadSample {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClusterEvent {
     pub at_ms: u64,
-    /// In English. The page translates it as a message.
-    pub description: String,
+    pub description: Message,
 }
 
 impl RecentHistory {
@@ -107,14 +114,14 @@ struct ObservedState {
     leader: Option<NodeId>,
     moving: usize,
     is_draining: bool,
-    degraded_reasons: BTreeSet<String>,
+    degraded_reasons: BTreeSet<Message>,
 }
 
 impl ObservedState {
     fn new(
         cluster: Option<&ClusterFacts>,
         phase: NodePhase,
-        degraded_reasons: Vec<String>,
+        degraded_reasons: Vec<Message>,
     ) -> Self {
         let standalone = Self {
             is_draining: phase == NodePhase::Draining,
@@ -136,37 +143,55 @@ impl ObservedState {
     }
 
     /// Describes each difference between this state and `later` in one sentence.
-    fn changes_until(&self, later: &Self) -> Vec<String> {
+    fn changes_until(&self, later: &Self) -> Vec<Message> {
         let mut events = Vec::new();
         let name = |id: &NodeId| {
             let label = later.nodes.get(id).or_else(|| self.nodes.get(id));
-            label.map_or_else(|| format!("with id {:016x}", id.0), String::clone)
+            label.map_or_else(
+                || message!("node_with_id", "with id {id}", id = format_args!("{:016x}", id.0)),
+                ToMessage::to_message,
+            )
         };
         let joined = later.nodes.keys().filter(|id| !self.nodes.contains_key(id));
-        events.extend(joined.map(|id| format!("Node {} joined", name(id))));
+        events.extend(
+            joined.map(|id| message!("event_joined", "Node {node} joined", node = name(id))),
+        );
         let left = self.nodes.keys().filter(|id| !later.nodes.contains_key(id));
-        events.extend(left.map(|id| format!("Node {} left", name(id))));
+        events.extend(left.map(|id| message!("event_left", "Node {node} left", node = name(id))));
         let drained = later.leaving.difference(&self.leaving);
-        events.extend(drained.map(|id| format!("Node {} is draining", name(id))));
+        events.extend(
+            drained
+                .map(|id| message!("event_draining", "Node {node} is draining", node = name(id))),
+        );
         // A missing leader is reported as a degraded reason instead.
         if let Some(leader) = later.leader.filter(|_| later.leader != self.leader) {
-            events.push(format!("Node {} is the Raft leader", name(&leader)));
+            events.push(message!(
+                "event_leader",
+                "Node {node} is the Raft leader",
+                node = name(&leader)
+            ));
         }
         match (self.moving, later.moving) {
-            (0, 1..) => events.push(format!(
-                "Rebalancing started: {} slots to move",
-                figures::count(later.moving as u64)
+            (0, 1..) => events.push(message!(
+                "event_rebalancing",
+                "Rebalancing started: {count} slots to move",
+                count = figures::count(later.moving as u64)
             )),
-            (1.., 0) => events.push("Rebalancing finished".to_owned()),
+            (1.., 0) => events.push(message!("event_rebalanced", "Rebalancing finished")),
             _ => {}
         }
         if later.is_draining && !self.is_draining {
-            events.push("This node is stopping and moving its clients to other nodes".to_owned());
+            events.push(message!(
+                "event_stopping",
+                "This node is stopping and moving its clients to other nodes"
+            ));
         }
         let appeared = later.degraded_reasons.difference(&self.degraded_reasons);
         events.extend(appeared.cloned());
         let resolved = self.degraded_reasons.difference(&later.degraded_reasons);
-        events.extend(resolved.map(|reason| format!("Resolved: {reason}")));
+        events.extend(
+            resolved.map(|reason| message!("event_resolved", "Resolved: {reason}", reason)),
+        );
         events
     }
 }

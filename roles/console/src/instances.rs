@@ -4,11 +4,12 @@ mod remote;
 mod table;
 
 use maud::{Markup, html};
-use rollcall_admin::api::instances as api;
+use rollcall_admin::api::{ApiCall, instances as api};
 use rollcall_admin::auth::member::check_addresses;
-use rollcall_admin::operations::overrides::instances_of;
+use rollcall_admin::operations::overrides::{instances_of, publishers};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
+use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::overrides::{Author, EffectiveInstance, Override};
 use rollcall_protocol::instance_text::InstanceAddress;
@@ -16,10 +17,11 @@ use rollcall_protocol::model::names::DataInfoId;
 
 use super::paging::List;
 use super::paths::{INSTANCE, LIFT, OFFLINE};
+use super::shown::Shown;
 use super::texts::{sentence, text};
 use super::{PageContext, link, parts};
 
-pub(super) use remote::{form as remote_form, section as remote_section};
+pub(super) use remote::{Freshness, form as remote_form, section as remote_section};
 pub(super) use table::section;
 
 const INSTANCES: List = List::new("instances", "offset");
@@ -27,8 +29,6 @@ const METADATA: List = List::new("metadata", "metadataOffset");
 const OVERRIDES: List = List::new("overrides", "overridesOffset");
 /// The parameter that selects instances by their state.
 const STATE: &str = "state";
-/// The number of characters shown of a metadata key or value.
-const METADATA_CHARS_MAX: usize = 100;
 
 /// An instance, as the links and forms of the console name it.
 struct Target<'a> {
@@ -102,27 +102,18 @@ fn state_badges(it: &EffectiveInstance) -> Markup {
     }
 }
 
-fn shortened(text: &str) -> String {
-    match text.char_indices().nth(METADATA_CHARS_MAX) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
-    }
-}
-
 /// `/console/instance/offline?service=&instanceId=&group=&address=`.
 pub async fn offline_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let (service, address) = (&api::service(context.params)?, &api::address(context.params)?);
     let target = Target { context, service, address };
-    let is_remote = remote::may_change(context, service)
-        && instances_of(context.node, service, Some(address)).await.is_ok_and(|it| it.is_empty())
-        && !remote::instances_at(context, service, address).await.is_empty();
+    let (state, is_remote) = observe(&target).await;
     Ok(html! { section.ask {
         h1 { (text("instances.offline_question")) }
         (target.heading())
         @if is_remote { p { (text("instances.offline_remote_effect")) } }
         @else { p { (text("instances.offline_effect")) } }
         @if context.may_change(service) {
-            form method="post" action=(target.link(INSTANCE)) {
+            form method="post" action=(state.bind(&target.link(INSTANCE))) {
                 input type="hidden" name="enabled" value="false";
                 @if is_remote { input type="hidden" name="pinned" value="true"; }
                 @else if context.user.may_operate { label.check { input type="checkbox" name="pinned" value="true"; (text("instances.pin_offline")) } }
@@ -131,6 +122,37 @@ pub async fn offline_page(context: &PageContext<'_>) -> Result<Markup, ApiError>
             }
         } @else { (parts::read_only_notice(context)) }
     } })
+}
+
+/// The state of the instances at an address, and whether they are those of another data center.
+async fn observe(&Target { context, service, address }: &Target<'_>) -> (Shown, bool) {
+    if check_addresses(context.node, service).is_err() {
+        return (Shown::of(()), false);
+    }
+    let local = instances_of(context.node, service, Some(address)).await;
+    let remote = match &local {
+        Ok(local) if local.is_empty() && remote::may_change(context, service) => {
+            remote::instances_at(context, service, address).await
+        }
+        _ => Vec::new(),
+    };
+    let states = local
+        .iter()
+        .flatten()
+        .chain(&remote)
+        .map(|it| (&it.app, it.instance.enabled, it.is_pinned));
+    // The time tells an instance from its successor.
+    let stored = publishers(context.node, service, Some(address)).await.unwrap_or_default();
+    let since = stored.iter().map(|it| it.registered.0).min();
+    (Shown::of((Vec::from_iter(states), since)), !remote.is_empty())
+}
+
+/// `POST /console/instance`, with the parameters of its page.
+pub async fn change(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let (service, address) = (&api::service(context.params)?, &api::address(context.params)?);
+    Shown::check(context, async || Ok(observe(&Target { context, service, address }).await.0))
+        .await?;
+    api::change(&call.node, call, api::OverrideAction::SetFromForm).await
 }
 
 /// `/console/instance?service=&instanceId=&group=&address=`.
@@ -156,7 +178,7 @@ pub async fn edit_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
                 (forms_without_state(&target))
             }
             None => { p.none { (text("instances.not_registered")) } }
-            Some(_) if !context.may_change(service) => { (parts::read_only_notice(context)) }
+            Some(it) if !context.may_change(service) => { (metadata_pane(&target, it)?) (parts::read_only_notice(context)) }
             Some(instance) => { (edit_forms(&target, instance)?) }
         }
     })
@@ -210,31 +232,36 @@ fn edit_forms(target: &Target<'_>, it: &EffectiveInstance) -> Result<Markup, Api
             (target.lift_button())
         }
     } };
-    let metadata = &it.instance.metadata;
+    Ok(html! {
+        (parts::pane(text("common.state"), None, &state))
+        (weight_pane(target, Some(it.instance.weight)))
+        (metadata_pane(target, it)?)
+    })
+}
+
+/// The whole metadata, which the list of instances shortens.
+fn metadata_pane(target: &Target<'_>, it: &EffectiveInstance) -> Result<Markup, ApiError> {
+    let (metadata, may_change) = (&it.instance.metadata, target.context.may_change(target.service));
     let row_text = |(key, value): &(_, _)| format!("{key}={value}");
     let table = METADATA.show(target.context, metadata.iter().collect(), row_text, |shown| {
         html! { div.wide { table {
             thead { tr { th scope="col" { (text("instances.key")) } th scope="col" { (text("instances.value")) } th scope="col" { span.unseen { (text("common.actions")) } } } }
             tbody { @for (key, value) in shown { tr {
-                th scope="row" { (shortened(key)) }
-                td.metadata { (shortened(value)) }
-                td.actions { (target.button(text("instances.remove"), "remove", key)) }
+                th scope="row" { (key) }
+                td.metadata { (value) }
+                td.actions { @if may_change { (target.button(text("instances.remove"), "remove", key)) } }
             } } }
         } } }
     })?;
     let entries = html! {
         (table)
-        form.search method="post" action=(target.link(INSTANCE)) {
+        @if may_change { form.search method="post" action=(target.link(INSTANCE)) {
             label { span { (text("instances.key")) } input name="key" required; }
             label { span { (text("instances.value")) } input name="value"; }
             button { (text("instances.set_metadata")) }
-        }
+        } }
     };
-    Ok(html! {
-        (parts::pane(text("common.state"), None, &state))
-        (weight_pane(target, Some(it.instance.weight)))
-        (parts::pane(text("instances.metadata"), Some(metadata.len()), &entries))
-    })
+    Ok(parts::pane(text("instances.metadata"), Some(metadata.len()), &entries))
 }
 
 /// The section of the admin page that lists all overrides, including pinned ones without an instance.

@@ -23,11 +23,14 @@ mod cluster;
 pub mod config_store;
 pub mod connections;
 pub mod denied_form;
+mod effects;
 pub mod figures;
 mod history;
 pub mod instances;
 pub mod language;
 pub mod language_switch;
+mod message_page;
+mod namespace_choice;
 mod namespaces;
 pub mod operators;
 pub mod overview;
@@ -38,17 +41,19 @@ pub mod paths;
 mod plot;
 mod service;
 pub mod services;
+pub mod shown;
 mod sign_in;
 pub mod texts;
 pub mod timeline;
+mod way_back;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use hyper::StatusCode;
 use hyper::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderName, HeaderValue, LOCATION, REFERRER_POLICY,
 };
-use hyper::{Method, StatusCode};
 use maud::{DOCTYPE, Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rollcall_admin::api::ApiCall;
@@ -56,20 +61,22 @@ use rollcall_admin::auth::member::Member;
 use rollcall_admin::auth::tickets::Account;
 use rollcall_admin::config_store::ScopedConfigs;
 use rollcall_admin::node::AdminNode;
-use rollcall_base::config::redaction::{redact_echo, redact_url};
-use rollcall_base::http::browser::is_from_browser;
+use rollcall_base::config::redaction::redact_url;
+
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{ApiError, JSON, typed};
-use rollcall_io::http::{HttpResponse, RequestHead};
+use rollcall_io::http::HttpResponse;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::tools::{instance_id, namespace_name};
 
 use language::Language;
-use texts::{message, sentence, text, texts_in};
+use message_page::message_page;
+use texts::{text, texts_in, translated};
 
 pub use actions::result_page;
 pub use address::url;
 pub use history::{RecentHistory, record_history};
+pub use message_page::{error_page, failed_request, rejection, unknown_user, with_header};
 pub use overview::STAGES;
 
 /// The path prefix of the console.
@@ -271,7 +278,7 @@ pub async fn signed_in(context: &PageContext<'_>, _: &ApiCall) -> HttpResponse {
 
 /// Renders the sign-in form after a failed attempt.
 pub fn sign_in_again(context: &PageContext<'_>, error: &ApiError) -> HttpResponse {
-    sign_in_response(error.status(), context, Some(&message(error)))
+    sign_in_response(error.status(), context, Some(&translated(error)))
 }
 
 fn sign_in_response(
@@ -283,60 +290,6 @@ fn sign_in_response(
     let who = language_switch::links(&link(SIGN_IN, &[("next", &next)]));
     let content = sign_in::page(context, why);
     html_response(status, layout(text("frame.sign_in"), context.user.menu, "", &who, &content))
-}
-
-/// The response to a rejected request. A GET that lacks permission is redirected to the sign-in
-/// page, unless its user has signed in already.
-pub fn rejection(error: &ApiError, head: &RequestHead, account: Option<&Account>) -> HttpResponse {
-    let is_denied = match error {
-        ApiError::Unauthorized { .. } | ApiError::Forbidden { .. } => true,
-        // A browser sends no bearer token by itself, so an API gateway has added it.
-        ApiError::TooManyAttempts { .. } => is_from_browser(&head.headers),
-        _ => false,
-    };
-    if !is_denied || head.method != Method::GET {
-        return failed_request(error, head);
-    }
-    let target = return_target(head);
-    let sign_in = link(SIGN_IN, &[("next", &redact_url(target))]);
-    let Some(account) = account else {
-        return redirect(&sign_in);
-    };
-    let content = html! { p { (message(error)) } p {
-        (sentence!("frame.signed_in_as", name = html! { b { (callers::account(account)) } })) " "
-        @if !matches!(account, Account::Proxied(_)) { a href=(sign_in) { (text("frame.sign_in_as_another")) } }
-    } };
-    returning_to(message_page(error.status(), text("frame.permission_denied"), &content), target)
-}
-
-/// The error page for a request that was not admitted.
-pub fn failed_request(error: &ApiError, head: &RequestHead) -> HttpResponse {
-    returning_to(error_page(error), return_target(head))
-}
-
-/// The error page for a name from a proxy that is not a user.
-pub fn unknown_user(error: &ApiError, head: &RequestHead, name: &str) -> HttpResponse {
-    let content = html! {
-        p { (message(error)) }
-        @if name.is_empty() { p { (text("sign_in.proxy_sent_nothing")) } }
-        @else { p { (sentence!("sign_in.proxy_sent", name = name)) } }
-    };
-    returning_to(
-        message_page(error.status(), text("frame.request_failed"), &content),
-        return_target(head),
-    )
-}
-
-/// The address of a request, or the overview if a link cannot repeat the request.
-fn return_target(head: &RequestHead) -> &str {
-    let target = head.uri.path_and_query().filter(|_| head.method == Method::GET);
-    target.map_or(ROOT, |target| target.as_str())
-}
-
-/// Renders an error page.
-pub fn error_page(error: &ApiError) -> HttpResponse {
-    let content = html! { p { (message(redact_echo(&error.to_string()))) } };
-    message_page(error.status(), text("frame.request_failed"), &content)
 }
 
 /// Redirects to a console page. Any other target is replaced by the overview.
@@ -361,54 +314,9 @@ fn link(path: &str, given: &[(&str, &str)]) -> String {
     link
 }
 
-fn message_page(status: StatusCode, title: &str, content: &Markup) -> HttpResponse {
-    let content = html! { section.ask {
-        h1 { (title) }
-        (content)
-        p { a href=(ROOT) { (text("frame.back")) } }
-    } };
-    let parts = Message { title: title.to_owned(), content };
-    let mut page = parts.render(status, Menu::default(), &language_switch::links(ROOT));
-    page.extensions_mut().insert(parts);
-    page
-}
-
-/// The parts of a page that was rendered without knowing its user.
-#[derive(Clone)]
-struct Message {
-    title: String,
-    content: Markup,
-}
-
-impl Message {
-    fn render(&self, status: StatusCode, menu: Menu, who: &Markup) -> HttpResponse {
-        html_response(status, layout(&self.title, menu, "", who, &self.content))
-    }
-}
-
-/// Makes the language switch of a page that only shows a message return to `target`.
-fn returning_to(page: HttpResponse, target: &str) -> HttpResponse {
-    match page.extensions().get::<Message>() {
-        Some(parts) => {
-            parts.render(page.status(), Menu::default(), &language_switch::links(target))
-        }
-        None => page,
-    }
-}
-
-/// Adds the user's menu and name to a page that only shows a message.
-pub fn with_header<'a>(
-    mut page: HttpResponse,
-    context: impl FnOnce() -> PageContext<'a>,
-) -> HttpResponse {
-    let Some(parts) = page.extensions_mut().remove::<Message>() else {
-        return page;
-    };
-    let context = context();
-    // The address may be that of a POST, which is no page to return to.
-    let switch = language_switch::links(if context.is_form_result { ROOT } else { context.page });
-    let who = html! { (switch) (account_links(&PageContext { page: ROOT, ..context })) };
-    parts.render(page.status(), context.user.menu, &who)
+/// Adds a parameter whose value needs no escaping to a URL.
+fn with_parameter(url: &str, name: &str, value: &str) -> String {
+    format!("{url}{}{name}={value}", if url.contains('?') { '&' } else { '?' })
 }
 
 /// The language switch and the user's account, with links that return to the page of the context.
@@ -428,10 +336,15 @@ fn account_links(context: &PageContext<'_>) -> Markup {
     } @if let Some(account) = context.account {
         @if password::owner(context).is_ok() { a #account href=(paths::PASSWORD) title=(text("frame.change_password")) { (callers::account(account)) } }
         @else { span #account title=(text("frame.signed_in")) { (callers::account(account)) } }
-        @if !matches!(account, Account::Proxied(_)) { form method="post" action="/console/sign-out" { button.quiet { (text("frame.sign_out")) } } }
+        (sign_out_button(account))
     } @else if context.user.can_sign_in {
         a href=(context.sign_in_link()) { (text("frame.sign_in")) }
     } }
+}
+
+/// A proxy has its own way to sign out.
+fn sign_out_button(account: &Account) -> Markup {
+    html! { @if !matches!(account, Account::Proxied(_)) { form method="post" action="/console/sign-out" { button.quiet { (text("frame.sign_out")) } } } }
 }
 
 fn layout(title: &str, menu: Menu, active_path: &str, who: &Markup, content: &Markup) -> Markup {

@@ -9,7 +9,7 @@ use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_protocol::nacos::tools::{instance_id, namespace_name};
 
 use super::PageContext;
-use super::choice::{Choice, OPTIONS_MAX, choice, required_choice};
+use super::choice::{Choice, choice, required_choice};
 use super::texts::{sentence, text};
 
 /// How the namespace of a service or a config entry is spelled.
@@ -74,12 +74,12 @@ impl Namespace {
         self.render_field(context, selected, used.into_iter().collect(), required_choice)
     }
 
-    fn render_field(
+    pub(super) fn render_field(
         self,
         context: &PageContext<'_>,
         selected: &str,
         used: BTreeMap<&str, Option<u64>>,
-        render: fn(&str, &str, &str, &[Choice<'_>]) -> Markup,
+        render: impl Fn(&str, &str, &str, &[Choice<'_>]) -> Markup,
     ) -> Markup {
         let default = match self {
             Self::OfService => instance_id(PUBLIC_NAMESPACE),
@@ -106,19 +106,5 @@ impl Namespace {
             ambiguous.label += &format!(" · {}", ambiguous.value);
         }
         render(text("common.namespace"), self.parameter(), selected, &choices)
-    }
-}
-
-/// The options for a text field that takes the id of any namespace.
-pub(super) fn suggestions(context: &PageContext<'_>) -> Markup {
-    let settings = context.node.meta();
-    let used = context.configs.namespaces();
-    let unnamed = used
-        .iter()
-        .filter(|(id, _)| *id != PUBLIC_NAMESPACE && !namespaces::is_created(&settings, id));
-    html! {
-        option value=(PUBLIC_NAMESPACE) {}
-        @for (id, info) in namespaces::all(&settings).filter(|(id, _)| context.sees_namespace(id)) { option value=(id) { (info.name) } }
-        @for (id, _) in unnamed.take(OPTIONS_MAX) { option value=(id) {} }
     }
 }

@@ -17,7 +17,7 @@ use rollcall_protocol::model::names::DataInfoId;
 use super::actions::ConsoleAction;
 use super::paging::List;
 use super::parts::{self, pane};
-use super::texts::{message, sentence, text};
+use super::texts::{sentence, text, translated};
 use super::{PageContext, access, callers, figures, instances, link};
 
 /// The number of characters shown of a stored value.
@@ -144,11 +144,11 @@ fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, Api
             } }
             tbody { @for (name, key) in shown { tr {
                 th scope="row" { (name) }
-                td data-before=(text("operators.publishes")) { @for pattern in &key.publish { code { (pattern) } " " } }
-                td data-before=(text("operators.subscribes")) { @for pattern in &key.subscribe { code { (pattern) } " " } }
-                td data-before=(text("operators.reads")) { @for pattern in &key.read_config { code { (pattern) } " " } }
-                td data-before=(text("operators.writes")) { @for pattern in &key.write_config { code { (pattern) } " " } }
-                td data-before=(text("operators.proposes")) { @for pattern in &key.propose_config { code { (pattern) } " " } }
+                td data-before=(text("operators.publishes")) { @for pattern in &key.publish { code { (translated(pattern)) } " " } }
+                td data-before=(text("operators.subscribes")) { @for pattern in &key.subscribe { code { (translated(pattern)) } " " } }
+                td data-before=(text("operators.reads")) { @for pattern in &key.read_config { code { (translated(pattern)) } " " } }
+                td data-before=(text("operators.writes")) { @for pattern in &key.write_config { code { (translated(pattern)) } " " } }
+                td data-before=(text("operators.proposes")) { @for pattern in &key.propose_config { code { (translated(pattern)) } " " } }
                 td { (access::admin_role_badge(key.power())) }
             } } }
         } } }
@@ -171,15 +171,15 @@ fn centers(list: &CenterList) -> Markup {
                 td { @if let Some(it) = &center.health { (sentence!("operators.list_counts", current = it.current, refused = it.refused, stale = it.stale)) } }
                 td data-before=(text("common.failover")) {
                     @if let Some(order) = center.failover_order { (order) ". " } @else { span.soft { (text("operators.off")) } }
-                    @for pattern in &center.failover { code { (pattern) } " " }
+                    @for pattern in &center.failover { code { (translated(pattern)) } " " }
                 }
                 td { @for server in &center.servers { code { (server) } " " } }
             } } }
         } } }
         @for center in &centers { @if let Some(health) = &center.health {
             @let name = html! { b { (center.name) } };
-            @for notice in health.notices() { p.notice { (sentence!("operators.center_notice", name = name, notice = message(notice))) } }
-            @for warning in &health.warnings { p.notice { (sentence!("operators.center_warning", name = name, warning = message(warning))) } }
+            @for notice in health.notices() { p.notice { (sentence!("operators.center_notice", name = name, notice = translated(notice))) } }
+            @for warning in &health.warnings { p.notice { (sentence!("operators.center_warning", name = name, warning = translated(warning))) } }
         } }
     };
     pane(text("overview.centers"), Some(centers.len()), &content)
@@ -233,8 +233,8 @@ fn changes(context: &PageContext<'_>) -> Markup {
             span.when { (figures::ago(context.now_ms, change.at_ms)) }
             div {
                 code { (change.path) } " " (change.params) span.soft { " " (sentence!("operators.by", caller = callers::audited(&change.caller))) }
-                @if let Some(why) = &change.refused { span.lacking { " " (sentence!("operators.rejected", why = message(why))) } }
-                @for warning in &change.warnings { p.notice { (sentence!("operators.warning", warning = message(warning))) } }
+                @if let Some(why) = &change.refused { span.lacking { " " (sentence!("operators.rejected", why = translated(why))) } }
+                @for warning in &change.warnings { p.notice { (sentence!("operators.warning", warning = translated(warning))) } }
             }
         } } }
         (parts::older_events_notice(changes.len()))

@@ -1,5 +1,5 @@
-//! The overview page: health, cluster nodes and this node's load. It reads only counters, so its
-//! cost is independent of the number of services.
+//! The overview page: health, cluster nodes and this node's load. Apart from the number of
+//! services, it reads only counters.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,15 @@ use rollcall_admin::node::{ClusterFacts, NodeFacts, NodePhase};
 use rollcall_admin::queries::gather::{member_counts, stats};
 use rollcall_admin::queries::survey::centers;
 use rollcall_admin::queries::survey::pressure::ClusterPressure;
+use rollcall_base::admin_api::services::ServiceTotals;
 use rollcall_cluster::stats::{Histogram, Stats};
 use rollcall_core::query::CoreCounts;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::NodeId;
 
 use super::history::{LoadSample, sum};
-use super::texts::{message, sentence, text};
-use super::{PageContext, cluster, figures, parts, paths, plot};
+use super::texts::{sentence, text, translated};
+use super::{PageContext, cluster, figures, parts, paths, plot, services};
 
 /// Selects the latency histogram of one stage.
 pub(crate) type StageHistogram = fn(&Stats) -> &Histogram;
@@ -54,6 +56,10 @@ pub async fn page(context: &PageContext<'_>) -> Markup {
     let stats = stats(context.node).await.ok();
     let stats = stats.map(|cores| sum(&cores));
     let now = stats.as_ref().map(|stats| LoadSample::new(context.node.monotonic(), stats));
+    let totals = match stats.is_some() && silent.is_empty() {
+        true => services::totals(context).await,
+        false => None,
+    };
     html! {
         h1.unseen { (text("frame.overview")) }
         (parts::live(3, html! {
@@ -62,7 +68,7 @@ pub async fn page(context: &PageContext<'_>) -> Markup {
             (warnings(text("overview.centers"), &centers::problem_lines(&centers)))
             (warnings(text("overview.capacity"), cluster.as_ref().and_then(ClusterFacts::failover_warning).as_slice()))
             (warnings(text("overview.setting_warnings"), &facts.warnings))
-            @if let Some(stats) = &stats { (tiles(context, stats, &counts)) }
+            @if let Some(stats) = &stats { (tiles(context, stats, &counts, totals, silent.is_empty())) }
             (plot::recent_load(&context.history.borrow(), now.as_ref()))
             @if let Some(cluster) = &cluster { (cluster::show(context, cluster, &counts, &silent)) }
             @if let Some(stats) = &stats { (latency(stats)) }
@@ -99,7 +105,7 @@ fn health(
     let up = figures::span(context.now_ms.saturating_sub(facts.started_ms));
     html! { section.health.(class) {
         p.verdict { (text(summary)) }
-        @if !reasons.is_empty() { ul { @for reason in &reasons { li { (message(&reason.text)) } } } }
+        @if !reasons.is_empty() { ul { @for reason in &reasons { li { (translated(&reason.text)) } } } }
         p.soft {
             @if let Some(node) = name {
                 @let cluster = html! { b { (cluster.map_or("", |it| &it.name)) } };
@@ -114,38 +120,48 @@ fn health(
 }
 
 /// A banner with warnings that are no faults, if there are any.
-fn warnings(title: &str, warnings: &[String]) -> Markup {
+fn warnings(title: &str, warnings: &[Message]) -> Markup {
     html! { @if !warnings.is_empty() { section.warnings {
         h2 { (title) }
-        ul { @for warning in warnings { li { (message(warning)) } } }
+        ul { @for warning in warnings { li { (translated(warning)) } } }
     } } }
 }
 
-/// The totals of the cluster, summed over the nodes that responded.
-fn tiles(context: &PageContext<'_>, stats: &Stats, nodes: &BTreeMap<NodeId, CoreCounts>) -> Markup {
+/// The totals of the cluster, summed over the nodes that responded. Like the list of services, it counts the stored
+/// publishers, also those that have not returned since a restart.
+fn tiles(
+    context: &PageContext<'_>,
+    stats: &Stats,
+    nodes: &BTreeMap<NodeId, CoreCounts>,
+    totals: Option<ServiceTotals>,
+    is_complete: bool,
+) -> Markup {
     let local = CoreCounts {
         connections: stats.connections,
-        publishers: stats.publishers,
+
         subscribers: stats.subscribers,
         ..CoreCounts::default()
     };
     let mut all = CoreCounts::default();
     nodes.values().for_each(|counts| all.add(counts));
     let all = if nodes.is_empty() { local } else { all };
+    let total = |count| match is_complete {
+        true => figures::count(count),
+        false => format!("≥ {}", figures::count(count)),
+    };
+    let entries = figures::count(context.node.facts().configs.entries as u64);
+    let [services, publishers] = [totals.map(|it| it.services), totals.map(|it| it.publishers)]
+        .map(|it| it.map_or_else(|| text("common.unknown").to_owned(), figures::count));
     let tiles = [
-        (text("overview.connections"), all.connections, Some("/console/connections")),
-        (text("common.publishers"), all.publishers, None),
-        (text("common.subscribers"), all.subscribers, None),
-        (text("overview.services"), stats.datums, Some("/console/services")),
-        (
-            text("overview.entries"),
-            context.node.facts().configs.entries as u64,
-            Some(paths::CONFIGS),
-        ),
+        (text("overview.connections"), total(all.connections), Some("/console/connections")),
+        (text("common.publishers"), publishers, None),
+        (text("common.subscribers"), total(all.subscribers), None),
+        (text("services.title"), services, Some("/console/services")),
+        (text("overview.entries"), entries, Some(paths::CONFIGS)),
     ];
     html! { dl.tiles { @for (name, count, page) in tiles { div {
         dt { @if let Some(page) = page { a href=(page) { (name) } } @else { (name) } }
-        dd { (figures::count(count)) }
+        dd { (count) }
     } } } }
 }
 
@@ -182,7 +198,7 @@ fn events(context: &PageContext<'_>) -> Markup {
         h2 { (text("overview.events")) }
         ol.events { @for event in history.events.iter().rev() { li {
             span.when { (figures::ago(context.now_ms, event.at_ms)) }
-            span { (message(&event.description)) }
+            span { (translated(&event.description)) }
         } } }
         (parts::older_events_notice(history.events.len()))
     } }

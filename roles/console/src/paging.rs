@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits::CONSOLE_ROWS_MAX;
 use rollcall_core::query::contains_ignoring_case;
+use rollcall_protocol::message;
 
 use super::texts::{sentence, text};
 use super::{PageContext, figures, link};
@@ -37,6 +38,7 @@ const SELECTORS: &[&str] = &[
     "role",
     "roles",
     "permissions",
+    "patterns",
 ];
 
 /// The parameters of one list. Its name must be among [`SELECTORS`].
@@ -75,7 +77,7 @@ impl List {
             context.value(self.offset).map_or(Ok(0), str::parse::<usize>).map_err(|_| {
                 ApiError::Parameter {
                     name: self.offset,
-                    why: "must be a number of rows".to_owned(),
+                    why: message!("list_offset", "must be a number of rows"),
                 }
             })?;
         let last = count.saturating_sub(1) / CONSOLE_ROWS_MAX * CONSOLE_ROWS_MAX;

@@ -9,9 +9,15 @@ use super::namespaces::Namespace;
 use super::texts::{sentence, text};
 use super::{PageContext, figures, link};
 
+/// A page that is refreshed less often says so.
+const PROMPT_SECONDS_MAX: u64 = 5;
+
 /// Content that the script refreshes every `every_seconds` while the page is visible.
-pub(crate) fn live(every_seconds: u32, content: Markup) -> Markup {
-    html! { div #live data-every=(every_seconds) { (content) } }
+pub(crate) fn live(every_seconds: u64, content: Markup) -> Markup {
+    html! { div #live data-every=(every_seconds) {
+        @if every_seconds > PROMPT_SECONDS_MAX { p.soft.interval { (sentence!("part.interval", span = figures::span(every_seconds * 1_000))) } }
+        (content)
+    } }
 }
 
 /// A section with its title, and possibly a count, at the side.

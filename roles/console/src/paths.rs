@@ -21,6 +21,10 @@ pub const CONFIGS_EXPORT: &str = "/console/configs/export";
 pub const CONFIGS_DOWNLOAD: &str = "/console/configs/download";
 /// The list of namespaces. A POST creates one.
 pub const NAMESPACES: &str = "/console/namespaces";
+/// The form for the name of a namespace. A POST saves it.
+pub const NAMESPACE: &str = "/console/namespace";
+/// The page that confirms a deletion. A POST performs it.
+pub const NAMESPACE_DELETE: &str = "/console/namespace/delete";
 pub const CONFIG: &str = "/console/config";
 /// The form for an entry. A POST saves it.
 pub const CONFIG_EDIT: &str = "/console/config/edit";

@@ -8,14 +8,18 @@ use rollcall_admin::queries::survey::listing::{
 };
 use rollcall_base::admin_api::services::ServiceTotals;
 use rollcall_base::http::reply::ApiError;
+use rollcall_core::limits;
 use rollcall_protocol::model::version::DatumVersion;
+use std::time::Duration;
 
 use super::choice::{Choice, choice};
+use super::instances::Freshness;
 use super::namespaces::Namespace;
 use super::paging::List;
 use super::texts::{sentence, text};
 use super::{PageContext, figures, parts};
 
+const REFRESH_SECONDS: u64 = 3;
 const SERVICES: List = List::new("", "offset");
 const HEALTH_LABELS: [(HealthFilter, &str); 3] = [
     (HealthFilter::Unhealthy, "services.health_unhealthy"),
@@ -34,9 +38,11 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     }
     let silent: Vec<_> = listing.silent.iter().map(|it| it.name.clone()).collect();
     let filters = [&search.named, &search.instance_id, &search.group, &search.address];
-    Ok(html! {
-        h1 { (text("services.title")) }
-        (form(context, &search, &listing))
+    let freshness = match shown.iter().any(|it| !it.centers.is_empty()) {
+        true => Freshness::gather(context).await,
+        false => Freshness::default(),
+    };
+    let content = html! {
         (parts::unresponsive_notice(&silent))
         @if shown.is_empty() {
             p.none { @if search.health.is_some() || filters.iter().any(|it| !it.is_empty()) { (text("services.no_match")) }
@@ -53,11 +59,42 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
                     (column(context, &search, ServiceOrder::Subscribers, text("common.subscribers")))
                     (column(context, &search, ServiceOrder::Changed, text("services.last_change")))
                 } }
-                tbody { @for service in &shown { (row(context, service)) } }
+                tbody { @for service in &shown { (row(context, service, &freshness)) } }
             } }
         }
         (links)
+    };
+    // A search reads all services, also if it finds few.
+    let stored = context.history.borrow().samples.back().map_or(0, |it| it.datums);
+    let rows = listing.namespaces.values().sum::<u64>().max(stored);
+    let cost = if search.needs_health() { rows * limits::CONSOLE_HEALTH_COST } else { rows };
+    Ok(html! {
+        h1 { (text("services.title")) }
+        (form(context, &search, &listing))
+        (parts::live(scan_interval(cost).as_secs().max(REFRESH_SECONDS), content))
     })
+}
+
+/// How long the result of a scan of this many services is used, so that open pages cost little.
+fn scan_interval(services: u64) -> Duration {
+    Duration::from_secs(services / limits::CONSOLE_SCANNED_SERVICES_PER_SECOND)
+}
+
+/// The totals of the unfiltered list. The viewers of the overview share one scan.
+pub(super) async fn totals(context: &PageContext<'_>) -> Option<ServiceTotals> {
+    let (now, last) = (context.node.monotonic(), context.history.borrow().service_totals);
+    let keep = |totals: Option<ServiceTotals>| {
+        context.history.borrow_mut().service_totals =
+            totals.map(|it| (it, now + scan_interval(it.services)));
+    };
+    match last {
+        Some((totals, until)) if now < until => return Some(totals),
+        _ => keep(last.map(|it| it.0)),
+    }
+    let listing = ServiceListing::find(context.node, &ServiceSearch::default()).await.ok();
+    let totals = listing.filter(|it| it.silent.is_empty()).map(|it| it.totals);
+    keep(totals);
+    totals
 }
 
 fn form(context: &PageContext<'_>, search: &ServiceSearch, listing: &ServiceListing<'_>) -> Markup {
@@ -122,12 +159,12 @@ fn column(
     } }
 }
 
-fn row(context: &PageContext<'_>, service: &FoundService) -> Markup {
+fn row(context: &PageContext<'_>, service: &FoundService, freshness: &Freshness) -> Markup {
     let FoundService { id, summary, .. } = service;
     html! { tr {
         th scope="row" {
             a href=(parts::service_link(id)) { (parts::name(id.data_id())) }
-            @for center in &service.centers { " " span.badge.lacking { (sentence!("services.failed_over", center = center.to_string())) } }
+            @for center in &service.centers { " " span.badge.lacking { (sentence!(if freshness.is_current(center) { "services.failed_over" } else { "services.failed_over_stale" }, center = center.to_string())) } }
             @for provider in &service.providers { code.soft { (provider) } }
         }
         td.soft.scope { (id.group()) }

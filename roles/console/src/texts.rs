@@ -8,27 +8,23 @@
 //! | `` `text` `` | Code |
 //! | `[text](name)` | A link to the value with that name |
 //!
-//! The console shares its errors and warnings with the API and the commands, which are English. The English text
-//! of a key that begins with `message.` is therefore a pattern, by which [`message`] recognizes one of them.
+//! The key of a [message](rollcall_protocol::message) follows `message.`, and its text has only values. The English
+//! catalog has it only if the source's text would mislead here, for example by naming an option of a command.
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::sync::LazyLock;
 
 use maud::{Markup, PreEscaped, Render};
+use rollcall_protocol::message::ToMessage;
 
 use super::language::Language;
 
 const ENGLISH: &str = include_str!("texts/en.txt");
 const CHINESE: &str = include_str!("texts/zh-CN.txt");
 const MESSAGE_PREFIX: &str = "message.";
-/// A value of a message whose name begins like this is a message too.
-const NESTED_PREFIX: &str = "cause";
-/// How deep such values are translated.
-const NESTING_MAX: usize = 4;
 
 type Catalog = BTreeMap<&'static str, &'static str>;
 
@@ -60,14 +56,7 @@ pub fn text(key: &'static str) -> &'static str {
 
 /// The keys with a prefix, and their texts.
 pub(crate) fn texts_in(prefix: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
-    section(Language::current(), prefix)
-}
-
-fn section(
-    language: Language,
-    prefix: &'static str,
-) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let rest = catalog(language).range(prefix..).map(|(key, text)| (*key, *text));
+    let rest = catalog(Language::current()).range(prefix..).map(|(key, text)| (*key, *text));
     rest.take_while(move |(key, _)| key.starts_with(prefix))
 }
 
@@ -116,71 +105,8 @@ fn write(mut template: &str, values: &[(&str, &dyn Render)], out: &mut String) {
     template.render_to(out);
 }
 
-/// An error, a warning or a status that the API also reports. One that no catalog has stays English.
-pub fn message(english: impl Display) -> String {
-    match Language::current() {
-        Language::English => english.to_string(),
-        Language::Chinese => translate(&english.to_string(), NESTING_MAX),
-    }
-}
-
-fn translate(english: &str, depth: usize) -> String {
-    let patterns = section(Language::English, MESSAGE_PREFIX).filter(|_| depth > 0);
-    let matching =
-        patterns.filter_map(|(key, pattern)| Some((key, pattern, values_in(pattern, english)?)));
-    let matching = matching.filter(|(_, pattern, values)| !takes_outer_message(pattern, values));
-    // The most specific pattern leaves the least to its values.
-    let best =
-        matching.min_by_key(|(_, _, values)| values.iter().map(|it| it.1.len()).sum::<usize>());
-    let Some((key, _, values)) = best else {
-        return english.to_owned();
-    };
-    let mut out = String::new();
-    for (literal, name) in parts(text(key)) {
-        out.push_str(literal);
-        match values.iter().find(|it| Some(it.0) == name) {
-            Some((name, value)) if name.starts_with(NESTED_PREFIX) => {
-                out.push_str(&translate(value, depth - 1))
-            }
-            Some((_, value)) => out.push_str(value),
-            None => {}
-        }
-    }
-    out
-}
-
-/// Whether a pattern that begins with a value has matched only because a value took the beginning of
-/// a message around it, such as "Resolved: 3" for a count.
-fn takes_outer_message(pattern: &str, values: &[(&str, &str)]) -> bool {
-    let inner = values.iter().take(values.len().saturating_sub(pattern.ends_with('}').into()));
-    let mut plain = inner.filter(|(name, _)| !name.starts_with(NESTED_PREFIX));
-    pattern.starts_with('{') && plain.any(|(_, value)| value.contains(": ") || value.contains("; "))
-}
-
-/// Splits a text into its literal parts, each with the name of the value that follows it. The last has none.
-fn parts(template: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
-    let mut rest = Some(template);
-    std::iter::from_fn(move || {
-        let text = rest.take()?;
-        let value =
-            text.split_once('{').and_then(|(literal, it)| Some((literal, it.split_once('}')?)));
-        rest = value.map(|(_, (_, after))| after);
-        Some(value.map_or((text, None), |(literal, (name, _))| (literal, Some(name))))
-    })
-}
-
-/// The values with which `pattern` gives `message`. Each is as short as possible.
-fn values_in<'a>(pattern: &'a str, message: &'a str) -> Option<Vec<(&'a str, &'a str)>> {
-    let mut parts = parts(pattern);
-    let (first, mut name) = parts.next()?;
-    let (mut rest, mut values) = (message.strip_prefix(first)?, Vec::new());
-    for (literal, next) in parts {
-        let (value, after) = match next {
-            Some(_) => rest.split_once(literal)?,
-            None => (rest.strip_suffix(literal)?, ""),
-        };
-        values.push((name?, value));
-        (rest, name) = (after, next);
-    }
-    rest.is_empty().then_some(values)
+/// An error, a warning or a status that the API also reports, in the console's words.
+pub fn translated(message: impl ToMessage) -> String {
+    let texts = catalog(Language::current());
+    message.into_message().reworded(&|key| texts.get(&*format!("{MESSAGE_PREFIX}{key}")).copied())
 }

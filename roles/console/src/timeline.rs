@@ -1,6 +1,7 @@
 //! The history of changes as a timeline: on its own page, and on the page of a service.
 
 mod cursor;
+mod details;
 
 use maud::{Markup, html};
 use rollcall_admin::operations::history::{self, node_name};
@@ -11,7 +12,7 @@ use rollcall_cluster::history::{Cause, Change, HistoryEntry, HistoryFilter};
 use rollcall_protocol::model::names::DataInfoId;
 
 use super::namespaces::Namespace;
-use super::texts::{message, sentence, text};
+use super::texts::{sentence, text, translated};
 use super::{PageContext, callers, figures, link, parts};
 use cursor::HistoryCursor;
 
@@ -22,7 +23,7 @@ const RECENT_ROWS: usize = 20;
 const RECENT_MS: u64 = 24 * 3_600_000;
 /// The fields of the search form: parameter, key of the label, and placeholder.
 const FIELDS: [(&str, &str, &str); 5] = [
-    ("service", "common.service", ""),
+    ("service", "timeline.service_contains", ""),
     ("address", "common.address", "10.0.0.7"),
     ("app", "common.application", ""),
     ("since", "timeline.since", "2h"),
@@ -39,12 +40,16 @@ const COLUMNS: [&str; 6] = [
     "common.node",
     "common.version",
 ];
+/// The parameter with which a link selects only the service with exactly this name.
+const WHOLE_NAME: &str = "exact";
 /// The other parameters that select changes.
-const SCOPE: [&str; 3] = ["group", "instanceId", "namespace"];
+const SCOPE: [&str; 4] = ["group", "instanceId", "namespace", WHOLE_NAME];
 
 /// `/console/history`, with the parameters of `/api/history`.
 pub async fn page(context: &PageContext<'_>) -> Markup {
+    let is_service_part = context.value("service").is_some() && context.value(WHOLE_NAME).is_none();
     let search = parse_filter(context.params, context.now_ms)
+        .map(|filter| HistoryFilter { is_service_part, ..filter })
         .and_then(|filter| Ok((HistoryCursor::parse(context.params, &filter)?, filter)));
     let results = match search {
         Ok((cursor, filter)) => results(context, cursor.widen(filter), Some(cursor)).await,
@@ -81,6 +86,7 @@ pub(super) async fn recent(context: &PageContext<'_>, service: &DataInfoId) -> M
         ("service", service.data_id()),
         ("group", service.group()),
         ("instanceId", service.instance_id()),
+        (WHOLE_NAME, "true"),
     ];
     html! { section {
         h2 { (text("frame.history")) " " span.soft { (text("timeline.last_day")) } }
@@ -90,7 +96,7 @@ pub(super) async fn recent(context: &PageContext<'_>, service: &DataInfoId) -> M
 }
 
 fn problem(error: &ApiError) -> Markup {
-    html! { p.notice role="alert" { (message(error)) } }
+    html! { p.notice role="alert" { (translated(error)) } }
 }
 
 /// The matching entries, newest first. With a cursor, they are one page of the full history, with
@@ -103,7 +109,7 @@ async fn results(
     let history = match history::search(context.node, filter).await {
         Ok(history) => history,
         Err(why) => {
-            return html! { p.none { (sentence!("timeline.not_available", why = message(why))) } };
+            return html! { p.none { (sentence!("timeline.not_available", why = translated(why))) } };
         }
     };
     let page = cursor.map(|it| it.cut(&history.page));
@@ -164,10 +170,7 @@ fn row(context: &PageContext<'_>, entry: &HistoryEntry, shows_service: bool) -> 
         td.cause {
             (cause_name(entry.cause))
             @if let Some(by) = &entry.by { ": " (callers::audited(by)) }
-            @if let Some(detail) = &entry.detail { " " span.soft {
-                // The detail of an override has users' text.
-                @if entry.cause == Cause::Automatic { (message(detail)) } @else { (detail) }
-            } }
+            @if let Some(detail) = &entry.detail { " " span.soft { (details::show(detail)) } }
         }
         td { (entry.app) }
         td { (node_name(entry).unwrap_or_default()) }

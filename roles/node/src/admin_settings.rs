@@ -32,6 +32,7 @@ use rollcall_meta_core::config_store::{ConfigCommand, ConfigKey, ConfigStore};
 use rollcall_meta_core::memory::ConfigMemory;
 use rollcall_meta_core::state::InstanceMemory;
 use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal, MetaState, UnfilteredConfigs};
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::{CoreId, DataInfoId};
 use rollcall_protocol::support::backoff::Backoff;
 use rollcall_protocol::support::budget::MemoryBudget;
@@ -352,7 +353,11 @@ impl AdminSettings {
         };
         result.map_err(|why| QueryError {
             core: None,
-            why: format!("cannot read the config history: {why}"),
+            why: message!(
+                "history_unreadable",
+                "cannot read the config history: {reason}",
+                reason = why.to_string()
+            ),
         })
     }
 
@@ -395,7 +400,10 @@ impl AdminSettings {
             let _ = reply.send(result);
         });
         Box::pin(async {
-            let stopped = |_| QueryError { core: None, why: "the node has stopped".to_owned() };
+            let stopped = |_| QueryError {
+                core: None,
+                why: message!("node_stopped", "the node has stopped"),
+            };
             response.await.map_err(stopped).map_err(ProposalError::NoResponse)?
         })
     }
@@ -450,7 +458,7 @@ impl AdminSettings {
             Err(_) => "the writer thread panicked".to_owned(),
         };
         tracing::error!(target: "rollcall::control", why, "admin change rejected: cannot write it to disk");
-        Err(ProposalError::NotStored(why))
+        Err(ProposalError::NotStored(message!("settings_not_stored", "{why}", why)))
     }
 
     fn send_to_cores(&self, command: &MetaCommand) -> CoreReplies {

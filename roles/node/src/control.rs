@@ -39,6 +39,7 @@ use rollcall_meta_core::auth::LoginLink;
 use rollcall_meta_core::membership::{Event, Problem};
 use rollcall_meta_core::stop::{StopProgress, StopSequence, StopStage};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::DataInfoId;
 
 use crate::admin_settings::{AdminSettings, Commit, FINAL_SAVE_TIMEOUT};
@@ -382,7 +383,7 @@ impl Control {
     }
 
     /// Why the node is degraded, apart from its membership.
-    fn local_warnings(&self) -> Vec<String> {
+    fn local_warnings(&self) -> Vec<Message> {
         let mut warnings = self.core_health.borrow().degraded_reasons();
         warnings.extend(self.tls.expiry_warning());
         warnings.extend(self.member.get().and_then(|member| member.clock_warning()));

@@ -14,6 +14,7 @@ use rollcall_core::worker::{CoreReport, Ticket, ToCore};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::mesh::{Mesh, MeshAddress};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::CoreId;
 
 /// A core that does not reply within this time is reported as unresponsive.
@@ -184,5 +185,12 @@ pub(crate) async fn total_affected(replies: CoreReplies) -> Result<u64, QueryErr
 
 /// The error for a core that did not reply.
 pub(crate) fn timed_out(core: CoreId) -> QueryError {
-    QueryError { core: Some(core), why: format!("timed out after {} s", REPLY_TIMEOUT.as_secs()) }
+    QueryError {
+        core: Some(core),
+        why: message!(
+            "timed_out",
+            "timed out after {seconds} s",
+            seconds = REPLY_TIMEOUT.as_secs()
+        ),
+    }
 }

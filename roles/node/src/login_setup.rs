@@ -12,11 +12,13 @@ use rollcall_admin::operations::access::temporary_key;
 use rollcall_admin::operations::settings;
 use rollcall_base::auth::keys;
 use rollcall_base::auth::passwords::hash_password;
-use rollcall_base::config::{Config, LOGIN_ADVICE};
+use rollcall_base::config::Config;
 use rollcall_core::persistent::WriteStep;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, closed, first_user, password_salt};
 use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_raft::store::SettingsStore;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,25 +43,23 @@ impl LoginSetup {
     }
 
     /// The reason for being unready while the first user cannot log in.
-    pub(crate) fn unready_reason(&self, state: &MetaState) -> Option<String> {
+    pub(crate) fn unready_reason(&self, state: &MetaState) -> Option<Message> {
         let is_missing = self.pending.borrow().as_ref().is_some_and(|it| is_due(it, state));
-        is_missing.then(|| "creating the first user".to_owned())
+        is_missing.then(|| message!("health_first_user", "creating the first user"))
     }
 
     /// The warning that clients need no login, although the environment asks for one.
-    pub(crate) fn warning(&self, state: &MetaState) -> Option<String> {
+    pub(crate) fn warning(&self, state: &MetaState) -> Option<Message> {
         let switch = self.switch.as_ref()?;
         if !self.requires_keys && !closed::is_closed(state) {
-            return Some(format!(
-                "{switch} asks for logins, but the client ports are open: anyone who can reach them can read and change config \
-                 entries and services; {LOGIN_ADVICE}"
+            return Some(message!(
+                "logins_not_required",
+                "{switch} asks for logins, but the client ports are open: anyone who can reach them can read and change config entries and services; to require logins, set ROLLCALL__ACCESS__FIRST_PASSWORD or ROLLCALL__ACCESS__FIRST_PASSWORD_FILE",
+                switch
             ));
         }
         AccessKey::find(state, ANONYMOUS).filter(AccessKey::has_permissions).map(|_| {
-            format!(
-                "{switch} asks for logins, but the client ports are open for what the key {ANONYMOUS} allows; to require logins, \
-                 create a key for each user, then run `rollcall access remove-key {ANONYMOUS}`"
-            )
+            message!("logins_anonymous", "{switch} asks for logins, but the client ports are open for what the key {name} allows; to require logins, create a key for each user, then run `rollcall access remove-key {key}`", switch, name = ANONYMOUS, key = ANONYMOUS)
         })
     }
 

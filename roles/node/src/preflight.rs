@@ -75,7 +75,7 @@ pub fn check(config: &Config) -> Result<Findings, StartError> {
             Ok(()) => {}
         }
     }
-    Ok(Findings { obstacles, warnings: Vec::from_iter(tls.expiry_warning()) })
+    Ok(Findings { obstacles, warnings: Vec::from_iter(tls.expiry_warning().map(String::from)) })
 }
 
 /// Checks that this user can write the directory, or create it.

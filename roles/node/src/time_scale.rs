@@ -3,10 +3,15 @@
 use rollcall_base::config::Config;
 use rollcall_io::file::DataDirectory;
 use rollcall_meta_core::{MetaState, time_scale};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::nacos::ref_time::TimeScale;
 use rollcall_raft::store::SettingsStore;
 
-const LEGACY_NOTICE: &str = "Nacos clients get lastRefTime on the legacy scale, so they cannot move to a Nacos server without a restart; run `rollcall last-ref-time milliseconds`, then restart them";
+const LEGACY_NOTICE: Message = message!(
+    "legacy_time_scale",
+    "Nacos clients get lastRefTime on the legacy scale, so they cannot move to a Nacos server without a restart; run `rollcall last-ref-time milliseconds`, then restart them"
+);
 
 /// What earlier runs leave in a data directory besides the settings.
 const TRACES: [&str; 4] = ["journal", "journal.begun", "node", "raft.redb"];
@@ -39,6 +44,6 @@ pub(super) fn initialize(
 }
 
 /// The notice about the legacy scale, if it applies.
-pub(super) fn notice(state: &MetaState) -> Option<String> {
-    (time_scale::current(state) != TimeScale::Milliseconds).then(|| LEGACY_NOTICE.to_owned())
+pub(super) fn notice(state: &MetaState) -> Option<Message> {
+    (time_scale::current(state) != TimeScale::Milliseconds).then_some(LEGACY_NOTICE)
 }

@@ -23,6 +23,8 @@ use rollcall_io::sockets::tcp_client::OutboundConnection;
 use rollcall_io::tls::TlsClientFiles;
 use rollcall_meta_core::centers::Center;
 use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 
 use search::ListSearch;
@@ -237,12 +239,12 @@ impl FollowerHost {
         dial: DialId,
         stream: &OutboundConnection,
         socket: &CenterSocket,
-    ) -> String {
+    ) -> Message {
         self.handle(|follower, now| follower.on_connected(now, dial));
         let write = async {
             loop {
                 if let Err(error) = stream.write_all(&socket.next_outgoing().await).await {
-                    return error.to_string();
+                    return Message::verbatim(error);
                 }
             }
         };
@@ -251,13 +253,13 @@ impl FollowerHost {
             while socket.outgoing.borrow().len() <= limits::CENTER_UNSENT_BYTES_MAX {
                 buffer.clear();
                 match stream.read(&mut buffer).await {
-                    Ok(0) => return "the server closed the connection".to_owned(),
+                    Ok(0) => return message!("center_closed", "the server closed the connection"),
                     Ok(_) => self.handle(|follower, now| follower.on_received(now, dial, &buffer)),
-                    Err(error) => return error.to_string(),
+                    Err(error) => return Message::verbatim(error),
                 }
                 rt::yield_now().await;
             }
-            "the server does not read".to_owned()
+            message!("center_not_reading", "the server does not read")
         };
         first_of(write, read).await
     }
@@ -269,10 +271,10 @@ impl CenterSocket {
     }
 
     /// Waits until the follower closes the connection. Each poll of the task registers its waker here.
-    async fn closed(&self) -> String {
+    async fn closed(&self) -> Message {
         poll_fn(|context| {
             self.waker.set(Some(context.waker().clone()));
-            if self.is_closed.get() { Poll::Ready(String::new()) } else { Poll::Pending }
+            if self.is_closed.get() { Poll::Ready(Message::default()) } else { Poll::Pending }
         })
         .await
     }
@@ -303,7 +305,7 @@ fn log_change(report: &CenterReport, suppressed: u64) {
         (Some(problem), _) => tracing::warn!(
             target: "rollcall::centers",
             center,
-            why = problem.cause,
+            why = problem.cause.as_str(),
             service = problem.service.as_ref().map(DataInfoId::data_id),
             refused,
             stale,
@@ -311,7 +313,7 @@ fn log_change(report: &CenterReport, suppressed: u64) {
             "lists of a remote data center are not current; serving its last known publishers"
         ),
         (None, Some(why)) => {
-            tracing::warn!(target: "rollcall::centers", center, why, unsaid = suppressed, "lists of a remote data center are current, but its identity is not confirmed");
+            tracing::warn!(target: "rollcall::centers", center, why = why.as_str(), unsaid = suppressed, "lists of a remote data center are current, but its identity is not confirmed");
         }
         (None, None) => {
             tracing::info!(target: "rollcall::centers", center, unsaid = suppressed, "lists of a remote data center are current again");

@@ -263,7 +263,11 @@ fn check_body(head: &RequestHead) -> Result<(), HttpError> {
 
 /// Renders an error of this API.
 pub(super) fn error_response(HttpError(status, reason): HttpError) -> HttpResponse {
-    reply::json_with(status, &json!({"success": false, "message": redact_echo(&reason)}))
+    let code = RefusalKind::from_http_status(status.as_u16()).as_str();
+    reply::json_with(
+        status,
+        &json!({"success": false, "message": redact_echo(&reason), "code": code}),
+    )
 }
 
 fn success() -> HttpResponse {

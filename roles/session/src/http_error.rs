@@ -10,7 +10,7 @@ pub(crate) struct HttpError(pub(crate) StatusCode, pub(crate) String);
 impl From<Refusal> for HttpError {
     fn from(refusal: Refusal) -> Self {
         let status = StatusCode::from_u16(refusal.kind.http_status());
-        Self(status.unwrap_or(StatusCode::BAD_REQUEST), refusal.message)
+        Self(status.unwrap_or(StatusCode::BAD_REQUEST), refusal.message.into())
     }
 }
 

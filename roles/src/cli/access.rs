@@ -63,7 +63,9 @@ impl CommandClient {
             true => "Dry run: no connected client would be cut off; nothing was changed",
             false => "Dry run: nothing was changed",
         };
-        Ok(Output::lines(preview.cut_offs.into_iter().chain([summary.to_owned()])))
+        Ok(Output::lines(
+            preview.cut_offs.into_iter().map(String::from).chain([summary.to_owned()]),
+        ))
     }
 
     /// Gives a key another secret, or the password in a file.

@@ -26,7 +26,7 @@ impl CommandClient {
             let health = center.health.iter();
             let lines = health.flat_map(|it| {
                 let warnings = it.warnings.iter().map(|it| format!("warning: {it}"));
-                it.notices().into_iter().chain(warnings)
+                it.notices().into_iter().map(String::from).chain(warnings)
             });
             lines.map(|line| format!("{}: {line}", center.name))
         });

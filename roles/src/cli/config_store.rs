@@ -15,9 +15,7 @@ use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 
 use rollcall_admin::config_store::content::request_json;
-use rollcall_admin::config_store::drafts::NO_SUCH_DRAFT;
-use rollcall_admin::config_store::gray::NO_SUCH_GRAY;
-use rollcall_admin::config_store::{NO_SUCH_ENTRY, NO_SUCH_VERSION, record};
+use rollcall_admin::config_store::record;
 use rollcall_base::admin_api::config_store::{EntryDescription, EntryPage, EntryWrite};
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::config_store::aes;
@@ -120,18 +118,12 @@ fn request(
     let response = client.send(method, &path, body)?;
     match response.message() {
         Some(why)
-            if response.status == 404
-                && [NO_SUCH_ENTRY, NO_SUCH_VERSION].iter().any(|it| why.starts_with(it)) =>
+            if response.has_code(&["no_entry", "no_version", "no_versions", "version_purged"]) =>
         {
             let wanted = ScopedName::entry(key.data_id(), key.namespace(), key.group());
-            Err(StatusError::Refused(why + &client.near_entries(&wanted)))
+            Err(StatusError::Missing(why + &client.near_entries(&wanted)))
         }
-        Some(why)
-            if response.status == 404
-                && [NO_SUCH_GRAY, NO_SUCH_DRAFT].iter().any(|it| why.starts_with(it)) =>
-        {
-            Err(StatusError::Refused(why))
-        }
+        Some(why) if response.lacks_object() => Err(StatusError::Missing(why)),
         _ => response.accept(client, &path),
     }
 }

@@ -62,8 +62,8 @@ pub enum Error {
 
 impl Error {
     /// Invalid input with one reason.
-    pub(super) fn input(why: String) -> Self {
-        Self::Input(vec![why])
+    pub(super) fn input(why: impl Into<String>) -> Self {
+        Self::Input(vec![why.into()])
     }
 
     /// The lines to print. A line break within one of them comes from a value, and is escaped.

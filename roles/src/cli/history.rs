@@ -53,7 +53,7 @@ impl HistoryArgs {
         let wanted = wider.app.take().or_else(|| wider.address.take())?;
         let history: ChangeHistory = client.parse(&wider.fetch(client).ok()?).ok()?;
         let names = history.entries.iter().flat_map(|it| [&it.app, &it.address]);
-        Some(near_matches::among(&wanted, names))
+        Some(near_matches::among(&wanted, names).into())
     }
 
     fn fetch(&self, client: &CommandClient) -> Result<String, StatusError> {

@@ -21,9 +21,6 @@ use crate::cli::client::CommandClient;
 use crate::cli::no_match::{ScopedName, first_hint};
 use crate::cli::table::table;
 
-/// How an admin port that does not serve `/v1` begins its 404. Any other 404 is about the instance.
-const NO_SUCH_PATH: &str = "no such path on this port";
-
 /// One request, as each of the two APIs takes it: a method and a path.
 pub(super) struct Routes {
     pub(super) admin: (&'static str, String),
@@ -153,7 +150,7 @@ fn near_instances(client: &CommandClient, instance: &InstanceArgs) -> String {
     let address = instance.address.to_string();
     let in_service = || {
         let (others, _) = fetch(client, &instance.service).unwrap_or_default();
-        near_matches::among(&address, others.iter().map(|it| &it.address))
+        near_matches::among(&address, others.iter().map(|it| &it.address)).into()
     };
     first_hint(&[&|| client.near_services_at(&wanted, &address), &in_service, &|| {
         client.near_services(&wanted)
@@ -300,9 +297,7 @@ pub(super) fn request(
     body: &str,
 ) -> Result<String, StatusError> {
     let send = |(method, path): &(&str, String)| client.send(method, path, body);
-    let lacks_v1 = |response: &AdminResponse| {
-        response.status == 404 && response.message().is_none_or(|it| it.starts_with(NO_SUCH_PATH))
-    };
+    let lacks_v1 = |response: &AdminResponse| response.status == 404 && !response.lacks_object();
     let accept_v1 = |response: AdminResponse| match response.message() {
         Some(message) if response.status == 404 => Err(StatusError::Refused(message)),
         _ => client.accept_and_warn(response, &routes.v1.1),

@@ -35,7 +35,7 @@ impl CommandClient {
     pub(super) fn near_services_at(&self, wanted: &ScopedName, address: &str) -> String {
         let known = self.provided_at(address).unwrap_or_default();
         let ranked = known.iter().map(|it| (wanted.likeness(it), wanted.arguments_for(it)));
-        hint(ranked.filter(|(rank, _)| *rank != [Likeness::Equal; 3]))
+        hint(ranked.filter(|(rank, _)| *rank != [Likeness::Equal; 3])).into()
     }
 
     /// The addresses of providers and clients on the same host, or in the same network.
@@ -55,7 +55,7 @@ impl CommandClient {
             });
             published.chain(row.client.rsplit_once(':').map(|(host, _)| host))
         });
-        among(wanted, addresses.filter(|it| it.starts_with(prefix)))
+        among(wanted, addresses.filter(|it| it.starts_with(prefix))).into()
     }
 
     /// The config entries that resemble `wanted`.

@@ -8,6 +8,7 @@ use rollcall_base::admin_api::cluster::{
 use rollcall_base::admin_client::Error as StatusError;
 use rollcall_base::output::Output;
 use rollcall_base::process::release::Release;
+use rollcall_protocol::message::Message;
 
 use crate::cli::client::CommandClient;
 use crate::cli::table::table;
@@ -42,7 +43,7 @@ impl ClusterStatus {
 
     /// The reasons why the cluster is degraded.
     pub fn faults(&self) -> Vec<String> {
-        self.faults.clone()
+        self.faults.iter().map(Message::to_string).collect()
     }
 
     /// The reasons not to stop a node yet: the faults, and unfinished replication or rebalancing.

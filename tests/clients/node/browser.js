@@ -39,6 +39,8 @@ async function start({ hasScripts, locale, timeZone, width }) {
 }
 
 const found = command => page.locator(command.selector, { hasText: command.text }).first();
+// A closed form may have a field with the same label.
+const field = command => page.getByLabel(command.text).locator('visible=true');
 
 const commands = {
   start,
@@ -66,11 +68,11 @@ const commands = {
   },
 
   async fill(command) {
-    await page.getByLabel(command.text).fill(command.value);
+    await field(command).fill(command.value);
   },
 
   async choose(command) {
-    await page.getByLabel(command.text).selectOption({ value: command.value });
+    await field(command).selectOption({ value: command.value });
   },
 
   async check(command) {

@@ -428,6 +428,25 @@ fn every_node_of_a_cluster_shows_a_failover_that_another_node_serves() {
 }
 
 #[test]
+fn the_console_says_when_the_center_of_a_failover_is_unreachable() {
+    let ((east, dns), (mut west, _)) = (site("east", 1), site("west", 1));
+    follow(&east, "west", &west, "Shop");
+    provide(&west, "Shop", REMOTE);
+    let _consumers = Consumers::of(&east, dns, &[REMOTE]);
+    let warnings = || {
+        let service =
+            page(&east, "/console/service?id=Shop%23@%23DEFAULT_INSTANCE_ID%23@%23DEFAULT_GROUP");
+        assert!(service.contains(REMOTE), "{service}");
+        [service, page(&east, "/console/services")].map(|it| it.contains("last known list"))
+    };
+    eventually("the list is current", || warnings() == [false; 2]);
+
+    west.kill();
+
+    eventually("both pages warn", || warnings() == [true; 2]);
+}
+
+#[test]
 fn a_secured_center_names_only_the_services_that_its_key_for_nodes_may_see() {
     let [of_east, of_west] = ["east", "west"].map(Certificates::of);
     let options = |name| Options::cores(1).with_nacos().set("node.data_center", name);

@@ -45,11 +45,12 @@ fn heartbeats_are_sent_on_for_as_long_as_other_nodes_may_be_up() {
     };
     isolate_first(&mut nodes, |node| freeze(node.pid()));
     eventually("all clients are asked to move", || send("PUT", "/beat", 81) == 503);
-    eventually("an unknown instance may register", || send("PUT", "/beat", 81) == 200);
-    eventually("it is accepted", || send("POST", "", 80) == 200);
+    eventually("a registration is accepted", || send("POST", "", 80) == 200);
 
-    assert_eq!(send("PUT", "/beat", 80), 503);
+    // The unknown instance may have been registered and disabled behind the partition.
+    assert_eq!([80, 81].map(|port| send("PUT", "/beat", port)), [503; 2]);
 
     nodes[1..].iter_mut().for_each(Rollcall::kill_now);
     eventually("the last node serves", || send("PUT", "/beat", 80) == 200);
+    eventually("an unknown instance may register", || send("PUT", "/beat", 81) == 200);
 }

@@ -95,6 +95,34 @@ fn errors_and_conflicts_are_translated_but_the_text_of_a_user_is_not() {
 }
 
 #[test]
+fn a_wrong_id_and_the_syntax_errors_of_each_format_are_translated() {
+    let mut browser = Browser::with(chinese());
+    let node = Rollcall::with(Options::cores(1).set("admin.token", TOKEN));
+    browser.open(&url(&node, "sign-in?next=/console/config/edit"));
+    sign_in(&mut browser, TOKEN);
+
+    for (namespace, name, content, expected) in [
+        ("", "a.json", "{\n[", "第 2 行"),
+        ("", "a.xml", "<a>\n</b>", "第 2 行"),
+        ("", "a.toml", "a = 1\nb", "第 2 行"),
+        ("", "a.yml", "a: 1\nb: \"C:\\data\"", "第 2 行"),
+        ("测试", "a", "1", "命名空间"),
+    ] {
+        browser.fill("或新的 ID", namespace);
+        browser.evaluate(&format!("document.querySelector('[name=dataId]').value = '{name}'"));
+        browser.fill("配置内容", content);
+        browser.click("预览变更");
+        browser.wait_for("#review [role=alert]", expected);
+        assert_eq!(
+            ["invalid namespace", "not valid"].map(|it| browser.count("main", it)),
+            [0; 2],
+            "{name}"
+        );
+        browser.screenshot(&format!("chinese-{name}"));
+    }
+}
+
+#[test]
 fn the_api_stays_english() {
     let node = Rollcall::with(Options::cores(1));
     let headers = "Accept-Language: zh\r\nCookie: rollcall-language=zh-CN\r\n";

@@ -89,17 +89,22 @@ fn two_teams_work_in_their_own_namespaces_and_a_change_of_a_role_takes_effect() 
     eventually("the SDK is refused", || sdk.get_config("shop-entry").is_err());
 
     admin.open(&format!("{console}/role?role=shop"));
-    grant(&mut admin, "shop");
+    grant(&mut admin, "shop", false);
     member.wait_for("#live .facts", "publisher");
     eventually("the SDK reads again", || sdk.get_config("shop-entry").is_ok());
     change_password(&mut member, "ann");
 }
 
 /// Starts on the page of a role.
-fn grant(admin: &mut Browser, namespace: &str) {
-    admin.fill("Namespace id", namespace);
+fn grant(admin: &mut Browser, namespace: &str, is_new: bool) {
+    admin.fill("Or a new id", namespace);
     admin.choose("Access", "rw");
     admin.click("Add permission");
+    if is_new {
+        admin.check("Use the new id");
+        assert!(admin.take_errors().iter().all(|it| it.contains("400")));
+        admin.click("Add permission");
+    }
     admin.wait_for("[role=status]", "Done.");
 }
 
@@ -108,7 +113,7 @@ fn create_team(admin: &mut Browser, console: &str, team: &str, user: &str) {
     admin.screenshot("roles");
     admin.fill("Role name", team);
     admin.click("Create role");
-    grant(admin, team);
+    grant(admin, team, true);
     admin.screenshot("role");
     admin.open(&format!("{console}/users"));
     admin.screenshot("users");
@@ -117,7 +122,7 @@ fn create_team(admin: &mut Browser, console: &str, team: &str, user: &str) {
     admin.fill("Repeat the password", &password(user));
     admin.choose("Role", team);
     admin.click("Create user");
-    admin.click("Continue");
+
     admin.wait_for("tbody", team);
     admin.screenshot("user");
 }

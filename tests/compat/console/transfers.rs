@@ -105,10 +105,11 @@ fn copy_entries(browser: &mut Browser) {
     browser.screenshot("copy-selection");
     browser.check("Select all");
     browser.click("Copy selected…");
-    browser.fill("To namespace id", "Production");
+    browser.fill("Or a new id", "Production");
     browser.click("Preview");
-    browser.wait_for(".remarks", "no namespace has this id yet");
-    browser.fill("To namespace id", "prod");
+    browser.wait_for("[role=alert]", "It is the display name of the namespace prod");
+    browser.fill("Or a new id", "");
+    browser.choose("Namespace", "prod");
     browser.click("Preview");
     browser.wait_for("td", "Production");
     browser.screenshot("copy-preview");
@@ -124,7 +125,7 @@ fn export_and_import_again(browser: &mut Browser, directory: &Path) {
     browser.click("Configuration");
     browser.click("Import…");
     browser.attach("Files", &[directory.join("config-prod.zip")]);
-    browser.fill("Namespace id", "test");
+    browser.fill("Or a new id", "test");
     browser.click("Preview");
     browser.click("Import 2 entries");
     browser.wait_for("[role=status]", "2 created");

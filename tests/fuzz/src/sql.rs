@@ -44,7 +44,7 @@ pub fn sql_dump(bytes: &[u8]) {
     if let Err(error) = read(bytes) {
         assert!(
             (1..=bytes.split(|it| b"\r\n".contains(it)).count()).contains(&error.line),
-            "{error}"
+            "{error:?}"
         );
     }
     valid_script(bytes);
@@ -64,7 +64,7 @@ pub fn valid_script(choices: &[u8]) -> String {
         true => padded.encode_utf16().flat_map(u16::to_be_bytes).collect(),
         false => padded.into_bytes(),
     };
-    let dump = read(&bytes).unwrap_or_else(|error| panic!("{error} in {}", writer.script));
+    let dump = read(&bytes).unwrap_or_else(|error| panic!("{error:?} in {}", writer.script));
     let found = dump.configs.iter().map(|it| [it.key[2].as_deref(), it.content.as_deref()]);
     let expected = writer.rows.iter().map(|row| row.each_ref().map(|it| Some(it.as_str())));
     assert!(found.eq(expected), "{}", writer.script);

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::Cause;
 use crate::limits;
 use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::{DataInfoId, NodeId};
 use rollcall_protocol::nacos::instance::InstanceText;
 
@@ -110,6 +112,9 @@ pub enum Note {
 pub struct HistoryFilter {
     /// The name of the service.
     pub service: Option<String>,
+    /// Whether `service` is any part of a name, in any case. Link protocol 16 lacks this, so the query tells it.
+    #[serde(skip)]
+    pub is_service_part: bool,
     pub group: Option<String>,
     pub instance_id: Option<String>,
     /// The published address or the client's.
@@ -130,6 +135,7 @@ impl HistoryFilter {
     pub fn with_service(self, service: &DataInfoId) -> Self {
         Self {
             service: Some(service.data_id().to_owned()),
+            is_service_part: false,
             instance_id: Some(service.instance_id().to_owned()),
             group: Some(service.group().to_owned()),
             ..self
@@ -140,7 +146,11 @@ impl HistoryFilter {
     pub fn service_id(&self) -> Option<DataInfoId> {
         let [instance_id, group] =
             [&self.instance_id, &self.group].map(|it| it.as_deref().unwrap_or_default());
-        Some(DataInfoId::new(self.service.as_ref()?, instance_id, group))
+        Some(DataInfoId::new(
+            self.service.as_ref().filter(|_| !self.is_service_part)?,
+            instance_id,
+            group,
+        ))
     }
 
     /// The service, if the filter sets all its parts.
@@ -150,7 +160,15 @@ impl HistoryFilter {
 
     /// Whether the filter selects a service and an application, given as far as a record holds them.
     pub(super) fn selects_names(&self, service: [&[u8]; 3], app: &[u8]) -> bool {
-        let wanted = [&self.service, &self.instance_id, &self.group];
+        let mut wanted = [&self.service, &self.instance_id, &self.group];
+        if let Some(part) =
+            self.service.as_ref().filter(|it| self.is_service_part && !it.is_empty())
+        {
+            if !service[0].windows(part.len()).any(|it| it.eq_ignore_ascii_case(part.as_bytes())) {
+                return false;
+            }
+            wanted[0] = &None;
+        }
         let matches = |wanted: &Option<String>, name: &[u8], bytes_max| {
             let wanted = wanted.as_deref().map(str::as_bytes);
             wanted.is_none_or(|it| clip(it, bytes_max) == clip(name, bytes_max))
@@ -228,14 +246,14 @@ impl AddressFilter {
 }
 
 impl FromStr for AddressFilter {
-    type Err = String;
+    type Err = Message;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Message> {
         let is_ip = text.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
         let has_port = !is_ip && text.contains(':');
         let address =
             if has_port { InstanceAddress::of_text(text) } else { InstanceAddress::new(text, 0) };
-        let address = address.ok_or("expected HOST or HOST:PORT")?;
+        let address = address.ok_or(message!("expected_host", "expected HOST or HOST:PORT"))?;
         let host = address.host();
         Ok(Self {
             ip: host.parse().ok(),

@@ -12,6 +12,8 @@ use super::provisional::is_password_id;
 use super::{AccessKey, ImportState, PasswordClaim, PasswordHash, derive_secret, keyed_mac};
 use crate::limits;
 use rollcall_cluster::link::Secret;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 
 /// One secret of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,11 +45,18 @@ impl KeySecret {
 
 /// A rotation would keep too many secrets valid.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "{} previous secrets of this key are still valid; wait until one expires, or rotate without an overlap",
-    limits::PREVIOUS_SECRETS_MAX
-)]
+#[error("{}", self.to_message())]
 pub struct TooManySecrets;
+
+impl ToMessage for TooManySecrets {
+    fn to_message(&self) -> Message {
+        message!(
+            "too_many_secrets",
+            "{limit} previous secrets of this key are still valid; wait until one expires, or rotate without an overlap",
+            limit = limits::PREVIOUS_SECRETS_MAX
+        )
+    }
+}
 
 impl AccessKey {
     /// The key's creation time, which tells it from another key of its name. A rotation keeps it.

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use serde::{Deserialize, Serialize};
 
 use super::table::{Table, row_key};
@@ -41,7 +43,7 @@ impl Purges {
         key: &ConfigKey,
         until: HistoryCursor,
         at_ms: u64,
-    ) -> Result<Option<MetaCommand>, String> {
+    ) -> Result<Option<MetaCommand>, Message> {
         let name = key.to_string();
         if TABLE.row(settings, &name).is_some_and(|it| last_id(settings, it.until) >= until.last_id)
         {
@@ -55,8 +57,11 @@ impl Purges {
             }
             has_room = rows.len() <= limits::PURGES_PER_PART_MAX;
         });
-        let why = "too many entries have been purged within 90 days; nothing was purged";
-        has_room.then_some(Some(command)).ok_or_else(|| why.to_owned())
+        let why = message!(
+            "purge_limit",
+            "too many entries have been purged within 90 days; nothing was purged"
+        );
+        has_room.then_some(Some(command)).ok_or(why)
     }
 
     /// The purges of `settings`, unless these are they. That is cheap to tell.

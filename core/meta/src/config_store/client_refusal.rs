@@ -6,19 +6,19 @@ use super::{ConfigRefusal, InvalidConfigKey, InvalidTag, UnconfirmedEntry};
 
 impl From<InvalidTag> for Refusal {
     fn from(error: InvalidTag) -> Self {
-        Self::new(RefusalKind::Malformed, error.to_string())
+        Self::new(RefusalKind::Malformed, error)
     }
 }
 
 impl From<InvalidConfigKey> for Refusal {
     fn from(error: InvalidConfigKey) -> Self {
-        Self::new(RefusalKind::Malformed, error.to_string())
+        Self::new(RefusalKind::Malformed, error)
     }
 }
 
 impl From<UnconfirmedEntry> for Refusal {
     fn from(error: UnconfirmedEntry) -> Self {
-        Self::new(RefusalKind::Unavailable, error.to_string())
+        Self::new(RefusalKind::Unavailable, error)
     }
 }
 
@@ -32,6 +32,6 @@ impl From<ConfigRefusal> for Refusal {
             | ConfigRefusal::OutOfMemory { .. } => RefusalKind::Busy,
             _ => RefusalKind::Unavailable,
         };
-        Self::new(kind, refusal.to_string())
+        Self::new(kind, refusal)
     }
 }

@@ -19,7 +19,8 @@ mod table;
 mod unrelated;
 mod variables;
 
-use std::fmt;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use std::io::Read;
 use std::sync::Arc;
 
@@ -73,12 +74,12 @@ pub struct DumpMessage {
     /// The line, counted from 1.
     pub line: usize,
     /// What is wrong.
-    pub why: String,
+    pub why: Message,
 }
 
-impl fmt::Display for DumpMessage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}: {}", self.line, self.why)
+impl ToMessage for DumpMessage {
+    fn to_message(&self) -> Message {
+        message!("in_line", "line {line}: {why}", line = self.line, why = self.why)
     }
 }
 
@@ -88,14 +89,14 @@ pub struct DumpError {
     /// The line, counted from 1.
     pub line: usize,
     /// What is wrong.
-    pub why: String,
+    pub why: Message,
     /// Whether the file is evidently a dump. Otherwise it may not be SQL at all.
     pub is_dump: bool,
 }
 
-impl fmt::Display for DumpError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}: {}", self.line, self.why)
+impl ToMessage for DumpError {
+    fn to_message(&self) -> Message {
+        message!("in_line", "line {line}: {why}", line = self.line, why = self.why)
     }
 }
 

@@ -15,6 +15,8 @@ use super::gray::GrayRule;
 use super::key::ConfigKey;
 use super::refusal::{ConfigPart, ConfigRefusal};
 use crate::limits;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::Name;
 
 pub use encoding::{EntryLayout, EntryRecord};
@@ -385,14 +387,25 @@ impl EntryRecord {
     }
 }
 
-impl fmt::Display for ConfigEntry {
-    /// Names the entry, and its gray version.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl ToMessage for ConfigEntry {
+    /// Names the entry, and its gray version or draft.
+    fn to_message(&self) -> Message {
+        let key = &self.key;
         match (self.draft(), self.gray()) {
-            (Some(draft), _) => write!(f, "{} (draft of {})", self.key, draft.author()),
-            (None, Some(rule)) => write!(f, "{} (gray version {})", self.key, rule.name()),
-            (None, None) => write!(f, "{}", self.key),
+            (Some(draft), _) => {
+                message!("entry_draft", "{key} (draft of {author})", key, author = draft.author())
+            }
+            (None, Some(rule)) => {
+                message!("entry_gray", "{key} (gray version {name})", key, name = rule.name())
+            }
+            (None, None) => key.to_message(),
         }
+    }
+}
+
+impl fmt::Display for ConfigEntry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.to_message())
     }
 }
 

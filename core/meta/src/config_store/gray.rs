@@ -12,6 +12,8 @@ use super::key::ConfigKey;
 use super::percent::Percent;
 use super::refusal::{ConfigPart, ConfigRefusal};
 use crate::limits;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::{Name, hash_parts};
 
 /// The name of the gray version that selects clients by address.
@@ -75,20 +77,17 @@ pub struct GrayClient {
 
 /// A text that cannot be a tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "invalid tag: it must have 1 to {} letters, digits or the characters {TAG_SYMBOLS}",
-    limits::CONFIG_GRAY_TAG_CHARS_MAX
-)]
+#[error("{}", self.to_message())]
 pub struct InvalidTag;
 
 /// Parses IP addresses that are separated by commas or spaces, and joins them with commas.
-pub fn address_list(text: &str) -> Result<String, String> {
+pub fn address_list(text: &str) -> Result<String, Message> {
     parse_list(text, |_| false)
 }
 
 /// Like [`address_list`], but also takes what an SDK can declare in place of a plain IP address: a
 /// name, or an IPv6 address with brackets or a zone.
-pub fn declared_address_list(text: &str) -> Result<String, String> {
+pub fn declared_address_list(text: &str) -> Result<String, Message> {
     parse_list(text, |part| {
         let is_name = part.contains(char::is_alphabetic) && !part.contains([':', '/', '*', ';']);
         let bare = part.trim_matches(['[', ']']).split('%').next().unwrap_or_default();
@@ -96,15 +95,19 @@ pub fn declared_address_list(text: &str) -> Result<String, String> {
     })
 }
 
-fn parse_list(text: &str, is_allowed: fn(&str) -> bool) -> Result<String, String> {
-    ConfigPart::BetaAddresses.check(text.len()).map_err(|it| it.to_string())?;
+fn parse_list(text: &str, is_allowed: fn(&str) -> bool) -> Result<String, Message> {
+    ConfigPart::BetaAddresses.check(text.len()).map_err(|it| it.to_message())?;
     let parts = text.split(|it: char| it == ',' || it.is_whitespace()).filter(|it| !it.is_empty());
     let addresses: Vec<_> = parts.collect();
     match addresses.iter().find(|it| it.parse::<IpAddr>().is_err() && !is_allowed(it)) {
-        Some(other) => Err(format!(
-            "{other:?} is not an IP address; list each client's address, without a port or a range"
+        Some(other) => Err(message!(
+            "gray_address_invalid",
+            "{other:?} is not an IP address; list each client's address, without a port or a range",
+            other
         )),
-        None if addresses.is_empty() => Err("a beta needs an address".to_owned()),
+        None if addresses.is_empty() => {
+            Err(message!("gray_address_missing", "a beta needs an address"))
+        }
         None => Ok(addresses.join(",")),
     }
 }
@@ -303,5 +306,16 @@ impl GrayClient {
             address: if is_declared { ClientAddress::parse(address) } else { peer.into() },
             tag: if is_tag { tag.into() } else { Name::new() },
         }
+    }
+}
+
+impl ToMessage for InvalidTag {
+    fn to_message(&self) -> Message {
+        message!(
+            "gray_tag_invalid",
+            "invalid tag: it must have 1 to {limit} letters, digits or the characters {symbols}",
+            limit = limits::CONFIG_GRAY_TAG_CHARS_MAX,
+            symbols = TAG_SYMBOLS
+        )
     }
 }

@@ -5,6 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::Name;
 
 /// The namespace of a request that names none.
@@ -22,15 +24,14 @@ pub struct ConfigKey {
 
 /// Why a text cannot be a part of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub enum InvalidConfigKey {
     /// The group or the dataId is blank.
-    #[error("{part} is required")]
     Missing {
         /// The name of the part.
         part: &'static str,
     },
     /// A part is too long.
-    #[error("{part} of {bytes} bytes: limit is {limit}")]
     TooLong {
         /// The name of the part.
         part: &'static str,
@@ -40,7 +41,6 @@ pub enum InvalidConfigKey {
         limit: usize,
     },
     /// A part has a character that is not allowed.
-    #[error("invalid {part}: only ASCII letters, digits and the characters {symbols} are allowed")]
     Character {
         /// The name of the part.
         part: &'static str,
@@ -48,11 +48,37 @@ pub enum InvalidConfigKey {
         symbols: &'static str,
     },
     /// A part has a character that no release of Nacos allows.
-    #[error("invalid {part}: only letters, digits and the characters {SYMBOLS} are allowed")]
     Symbol {
         /// The name of the part.
         part: &'static str,
     },
+}
+
+impl ToMessage for InvalidConfigKey {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::Missing { part } => message!("key_part_required", "{part} is required", part),
+            Self::TooLong { part, bytes, limit } => message!(
+                "part_too_large",
+                "{part} of {bytes} bytes: limit is {limit}",
+                part,
+                bytes,
+                limit
+            ),
+            Self::Character { part, symbols } => message!(
+                "key_part_ascii",
+                "invalid {part}: only ASCII letters, digits and the characters {symbols} are allowed",
+                part,
+                symbols
+            ),
+            Self::Symbol { part } => message!(
+                "key_part_characters",
+                "invalid {part}: only letters, digits and the characters {symbols} are allowed",
+                part,
+                symbols = SYMBOLS
+            ),
+        }
+    }
 }
 
 impl ConfigKey {
@@ -139,4 +165,10 @@ fn check(part: &'static str, text: &str, limit: usize) -> Result<(), InvalidConf
         return Err(InvalidConfigKey::Symbol { part });
     }
     Ok(())
+}
+
+impl ToMessage for ConfigKey {
+    fn to_message(&self) -> Message {
+        Message::verbatim(self)
+    }
 }

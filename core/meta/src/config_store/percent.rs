@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use serde::{Deserialize, Serialize};
 
 /// A whole percentage from 1 to 100.
@@ -12,7 +14,7 @@ pub struct Percent(u8);
 
 /// A value that is not a [`Percent`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a percentage must be a whole number from 1 to 100")]
+#[error("{}", self.to_message())]
 pub struct InvalidPercent;
 
 impl Percent {
@@ -49,5 +51,17 @@ impl FromStr for Percent {
 impl fmt::Display for Percent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}%", self.0)
+    }
+}
+
+impl ToMessage for InvalidPercent {
+    fn to_message(&self) -> Message {
+        message!("gray_percentage_invalid", "a percentage must be a whole number from 1 to 100")
+    }
+}
+
+impl ToMessage for Percent {
+    fn to_message(&self) -> Message {
+        Message::verbatim(self)
     }
 }

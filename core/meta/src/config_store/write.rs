@@ -18,8 +18,34 @@ pub struct ConfigAuthor {
     pub name: Name,
     /// The address that the request came from.
     pub address: Option<IpAddr>,
-    /// The protocol of the request, as in logs and metrics.
+    /// The protocol of the request, as in logs and metrics. That of a rollback also names its target.
     pub protocol: Name,
+}
+
+impl ConfigAuthor {
+    const ROLLBACK: &str = " rollback to ";
+    const BEFORE: &str = "before ";
+
+    /// The author of a rollback to the content that a version has written or replaced.
+    #[must_use]
+    pub fn rolling_back_to(self, id: u64, is_before: bool) -> Self {
+        let side = if is_before { Self::BEFORE } else { "" };
+        Self { protocol: format!("{}{}{side}{id}", self.protocol, Self::ROLLBACK).into(), ..self }
+    }
+
+    /// The version that a rollback has named, and whether it went to the state before that.
+    pub fn rollback_target(&self) -> Option<(u64, bool)> {
+        let target = self.protocol.split_once(Self::ROLLBACK)?.1;
+        Some((
+            target.trim_start_matches(Self::BEFORE).parse().ok()?,
+            target.starts_with(Self::BEFORE),
+        ))
+    }
+
+    /// The protocol alone.
+    pub fn interface(&self) -> &str {
+        self.protocol.split_once(Self::ROLLBACK).map_or(&self.protocol, |it| it.0)
+    }
 }
 
 /// The circumstances of one command.

@@ -86,6 +86,8 @@ pub const RETURNING_COUNT_DELAY_MAX: Duration = Duration::from_secs(3);
 pub const HEALTH_REASONS_MAX: usize = 8;
 /// Maximum length of one of those reasons.
 pub const HEALTH_REASON_BYTES_MAX: usize = 512;
+/// Maximum size with its key and arguments. A larger reason is passed on only as its text.
+pub const HEALTH_REASON_MEMORY_BYTES_MAX: usize = 2_048;
 /// How long the data nodes of a new cluster wait for a leader that sends no summary to name the
 /// first of them.
 pub const FOUNDER_TIMEOUT: Duration = Duration::from_secs(4);

@@ -35,6 +35,10 @@ pub const SIGN_OUT_CLOCK_MARGIN_MS: u64 = 3_600_000;
 pub const PURGES_PER_PART_MAX: usize = 96;
 /// Older purges make room for a new one. By default, the versions that they cover have long expired.
 pub const PURGE_KEPT_MS: u64 = 90 * 86_400_000;
+/// The approved and withdrawn drafts in each of those stored values.
+pub const DRAFT_ENDS_PER_PART_MAX: usize = 12;
+/// How long an author sees them.
+pub const DRAFT_END_KEPT_MS: u64 = 7 * 86_400_000;
 /// The deleted namespaces in each of those stored values. The oldest deletion makes room.
 pub const DELETED_NAMESPACES_PER_PART_MAX: usize = 256;
 /// The quota of operators' persistent data. Unlike the others, it does not count the ids.

@@ -11,6 +11,7 @@ use super::report::HealthReport;
 use super::steady_clock::SteadyTime;
 use crate::cluster::{ClusterState, NodeRecord};
 use crate::limits;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::NodeId;
 
 #[derive(Debug, Default)]
@@ -42,7 +43,11 @@ impl HealthBoard {
         report.silent_peers.truncate(limits::NODES_MAX);
         report.reasons.truncate(limits::HEALTH_REASONS_MAX);
         for reason in &mut report.reasons {
-            reason.truncate(reason.floor_char_boundary(limits::HEALTH_REASON_BYTES_MAX));
+            let end = reason.floor_char_boundary(limits::HEALTH_REASON_BYTES_MAX);
+            if end < reason.len() || reason.memory_bytes() > limits::HEALTH_REASON_MEMORY_BYTES_MAX
+            {
+                *reason = Message::verbatim(&reason[..end]);
+            }
         }
         let is_news = !previous.is_some_and(|it| it.has_same_verdict(&report));
         let previous = previous.filter(|it| it.incarnation == report.incarnation);

@@ -14,6 +14,7 @@ use crate::consensus::{ConsensusEvent, LogIndex, ProposalId};
 use rollcall_cluster::link::PeerSilence;
 use rollcall_cluster::load::LoadSigns;
 use rollcall_cluster::slots::{OwnerReport, SlotTable, StoredAmount};
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::{CoreId, NodeId};
 
 /// A source of consensus events. Both deliver the same log, so a node may follow both.
@@ -88,7 +89,7 @@ pub enum Event {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalStatus {
     /// Why the node is degraded although it serves, such as a full disk.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
     /// Whether most of the configured meta nodes belong to a cluster with another id.
     pub has_foreign_meta_nodes: bool,
     /// The voters of the Raft group, on a meta node.

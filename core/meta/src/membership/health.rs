@@ -7,65 +7,91 @@
 use std::mem::discriminant;
 use std::time::Duration;
 
-use super::Turn;
 use super::absent::AbsentNode;
 use super::cores::CoreWatch;
 use super::event::{Action, LocalStatus, Notice};
-use super::import;
 use super::links::LinkWatch;
 use super::reach::{ReachWatch, serving_peers};
 use super::report::SilentPeer;
 use super::room::NoRoom;
 use super::steady_clock::{SteadyTime, Streak};
 use super::verdict::{ClientPolicy, ClusterView, Contact, PeerView, Verdict};
+use super::{Turn, import};
 use crate::limits;
 use rollcall_cluster::link::PeerSilence;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::{CoreId, NodeId};
 
 /// Why a node cannot serve.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub enum Problem {
     /// The node has just joined, or has no slot table yet.
-    #[error("joining the cluster")]
     Joining,
     /// A data core does not answer probes.
-    #[error("core {} makes no progress; restart the node if this lasts", (.0).0)]
     CoreStalled(CoreId),
     /// The meta nodes were replaced by those of another cluster.
-    #[error(
-        "the meta nodes belong to another cluster, probably because they lost their data; restart this node to join that cluster, then restore the operator settings from a backup"
-    )]
     ForeignCluster,
     /// The node has no leader, and lacks a data node that the slot table names.
-    #[error(
-        "isolated: no Raft leader and no link to some data nodes; serving the last known lists in degraded mode"
-    )]
     Isolated,
     /// The node does not receive or apply the leader's commands.
-    #[error("the slot table is out of date: this node does not keep up with the Raft log")]
     Lagging,
     /// The data links to these nodes do not work.
-    #[error(
-        "no working data link with {0}; check the firewall, and that all nodes can reach each other's advertised cluster address"
-    )]
     LinksDown(String),
     /// The node is not in the member list.
-    #[error("removed from the cluster; rejoining")]
     Removed,
     /// No member has the data role.
-    #[error("no data node is up")]
     NoDataNode,
     /// The cluster is new, and would not survive the loss of a node yet.
-    #[error("the cluster is new, and its slots are being replicated")]
     Founding,
     /// The cluster is new, and a node has not finished importing the settings that it had on its own.
-    #[error(
-        "waiting for a former single node to copy its settings into the cluster; start that node if it is down"
-    )]
     Importing,
     /// The cluster is too large for the node to join.
-    #[error("no room in the cluster: {0}")]
     NoRoom(NoRoom),
+}
+
+impl ToMessage for Problem {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::Joining => message!("health_joining", "joining the cluster"),
+            Self::CoreStalled(it) => message!(
+                "health_core_stalled",
+                "core {core} makes no progress; restart the node if this lasts",
+                core = it.0
+            ),
+            Self::ForeignCluster => message!(
+                "health_foreign_cluster",
+                "the meta nodes belong to another cluster, probably because they lost their data; restart this node to join that cluster, then restore the operator settings from a backup"
+            ),
+            Self::Isolated => message!(
+                "health_isolated",
+                "isolated: no Raft leader and no link to some data nodes; serving the last known lists in degraded mode"
+            ),
+            Self::Lagging => message!(
+                "health_lagging",
+                "the slot table is out of date: this node does not keep up with the Raft log"
+            ),
+            Self::LinksDown(nodes) => message!(
+                "health_links_down",
+                "no working data link with {nodes}; check the firewall, and that all nodes can reach each other's advertised cluster address",
+                nodes
+            ),
+            Self::Removed => message!("health_removed", "removed from the cluster; rejoining"),
+            Self::NoDataNode => message!("health_no_data_node", "no data node is up"),
+            Self::Founding => message!(
+                "health_founding",
+                "the cluster is new, and its slots are being replicated"
+            ),
+            Self::Importing => message!(
+                "health_importing",
+                "waiting for a former single node to copy its settings into the cluster; start that node if it is down"
+            ),
+            Self::NoRoom(cause) => {
+                message!("health_no_room", "no room in the cluster: {cause}", cause)
+            }
+        }
+    }
 }
 
 impl Problem {
@@ -84,7 +110,7 @@ pub(super) struct Health {
     /// Why this process, which has not been a member, may not join.
     pub(super) no_room: Option<NoRoom>,
     status: LocalStatus,
-    setting_differences: Vec<String>,
+    setting_differences: Vec<Message>,
     problem: Option<Problem>,
     /// The kind of problem that was logged last.
     logged: Option<Problem>,
@@ -162,7 +188,7 @@ impl Health {
         &self.status
     }
 
-    pub(super) fn setting_differences(&self) -> &[String] {
+    pub(super) fn setting_differences(&self) -> &[Message] {
         &self.setting_differences
     }
 
@@ -383,7 +409,7 @@ impl Health {
         let differences = turn.settings.differences(turn.me.roles, turn.state().settings());
         for difference in &differences {
             if !self.setting_differences.contains(difference) {
-                turn.notify(Notice::SettingDiffers(difference.clone()));
+                turn.notify(Notice::SettingDiffers(difference.to_string()));
             }
         }
         self.setting_differences = differences;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::Turn;
 use super::event::Action;
 use super::failover_room::{FailoverRoom, NodeMemory};
-use super::health::{Health, Problem};
+use super::health::Health;
 use super::steady_clock::{SteadyTime, Streak};
 use crate::cluster::{ClusterState, NodeRecord};
 use crate::cluster_settings::ConfiguredSettings;
@@ -20,6 +20,8 @@ use crate::planner::NodeCondition;
 use rollcall_cluster::link::Roles;
 use rollcall_cluster::load::LoadSigns;
 use rollcall_cluster::slots::StoredAmount;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::{CoreId, Name, NodeId};
 
 /// A node's description of its health. A node that is not a member sends it too.
@@ -34,7 +36,7 @@ pub struct HealthReport {
     /// Whether it can serve.
     pub is_ready: bool,
     /// Why it is unready or degraded. Empty while it is joining in the ordinary way.
-    pub reasons: Vec<String>,
+    pub reasons: Vec<Message>,
     /// The peers that its data links do not reach.
     pub silent_peers: Vec<SilentPeer>,
     /// Its values of the cluster-wide settings.
@@ -105,7 +107,7 @@ pub struct UnhealthyNode {
     /// Whether it was removed as dead, and sends no reports.
     pub is_down: bool,
     /// What is wrong.
-    pub reasons: Vec<String>,
+    pub reasons: Vec<Message>,
 }
 
 impl UnhealthyNode {
@@ -117,7 +119,7 @@ impl UnhealthyNode {
             address: node.advertised.links.clone(),
             is_ready: false,
             is_down: true,
-            reasons: vec!["down".to_owned()],
+            reasons: vec![message!("down", "down")],
         }
     }
 }
@@ -263,7 +265,7 @@ impl Reporter {
             address: turn.me.advertised.links.clone(),
             roles: turn.me.roles,
             is_ready: problem.is_none(),
-            reasons: fault.map(Problem::to_string).into_iter().chain(warnings).collect(),
+            reasons: fault.map(ToMessage::to_message).into_iter().chain(warnings).collect(),
             // A node that is rejoining has only the silences of its previous incarnation.
             silent_peers: if turn.is_member() {
                 health.faulty_peers(turn.time, limits::LINK_SUSPECT_AFTER)

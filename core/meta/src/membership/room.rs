@@ -8,29 +8,48 @@ use super::absent::{self, AbsentNode};
 use super::links::has_data_links;
 use crate::cluster::{ClusterState, NodeRecord};
 use crate::limits;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 
 /// Why a cluster has no room for a node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub enum NoRoom {
     /// The member list is full.
-    #[error("the cluster has reached the limit of {} nodes", limits::NODES_MAX)]
     Nodes,
     /// The node with the most cores would have this many data links.
-    #[error(
-        "the node with the most cores would need {0} data links: limit is {limit}; remove a node or lower [node] cores",
-        limit = limits::DATA_LINKS_MAX
-    )]
     Links(usize),
     /// The newcomer could not open its links.
-    #[error(
-        "the links of this node need {needed} open files, but its limit leaves {available}; raise LimitNOFILE= or ulimit -n"
-    )]
     Files {
         /// The number of its links.
         needed: usize,
         /// The open files that its links and clients share.
         available: usize,
     },
+}
+
+impl ToMessage for NoRoom {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::Nodes => message!(
+                "health_node_limit",
+                "the cluster has reached the limit of {limit} nodes",
+                limit = limits::NODES_MAX
+            ),
+            Self::Links(count) => message!(
+                "health_link_limit",
+                "the node with the most cores would need {count} data links: limit is {limit}; remove a node or lower [node] cores",
+                count,
+                limit = limits::DATA_LINKS_MAX
+            ),
+            Self::Files { needed, available } => message!(
+                "health_file_limit",
+                "the links of this node need {needed} open files, but its limit leaves {available}; raise LimitNOFILE= or ulimit -n",
+                needed,
+                available
+            ),
+        }
+    }
 }
 
 /// What decides the links of one node.

@@ -5,6 +5,8 @@ use std::fmt;
 
 use crate::limits;
 use rollcall_protocol::instance_text::Edits;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::OwnerTag;
 use rollcall_protocol::nacos::instance::WEIGHT_MAX;
 
@@ -36,36 +38,60 @@ pub struct OverrideChange {
 
 /// Why an override cannot be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub enum OverrideRefusal {
     /// The weight is out of range.
-    #[error("invalid weight: expected a number from 0 to {WEIGHT_MAX}")]
     InvalidWeight,
     /// The change pins an override that changes nothing.
-    #[error("there is no override to pin; also set a state, a weight or metadata")]
     NothingToPin,
     /// The address has neither an instance nor an override.
-    #[error("no instance is registered at this address")]
     NoInstance,
     /// Only keys outside the author's team have registered the address.
-    #[error(
-        "permission denied: another access key has registered this instance, and no role lets both keys publish its service"
-    )]
     OtherOwner,
     /// The change pins, or the override is pinned, and its author is no operator.
-    #[error("permission denied: only an operator can pin an override or change a pinned one")]
     Pinned,
     /// The metadata is too large.
-    #[error(
-        "override with {0} bytes of encoded metadata: limit is {limit}",
-        limit = limits::OVERRIDE_METADATA_BYTES_MAX
-    )]
     MetadataTooLarge(usize),
     /// Too many keys have an override at the address.
-    #[error(
-        "{} access keys have an override at this address, which is the limit",
-        limits::OVERRIDE_OWNERS_MAX
-    )]
     TooManyOwners,
+}
+
+impl ToMessage for OverrideRefusal {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::InvalidWeight => message!(
+                "invalid_weight",
+                "invalid weight: expected a number from 0 to {limit}",
+                limit = WEIGHT_MAX
+            ),
+            Self::NothingToPin => message!(
+                "nothing_to_pin",
+                "there is no override to pin; also set a state, a weight or metadata"
+            ),
+            Self::NoInstance => {
+                message!("no_instance", "no instance is registered at this address")
+            }
+            Self::OtherOwner => message!(
+                "instance_of_other_key",
+                "permission denied: another access key has registered this instance, and no role lets both keys publish its service"
+            ),
+            Self::Pinned => message!(
+                "pin_needs_operator",
+                "permission denied: only an operator can pin an override or change a pinned one"
+            ),
+            Self::MetadataTooLarge(bytes) => message!(
+                "override_too_large",
+                "override with {bytes} bytes of encoded metadata: limit is {limit}",
+                bytes,
+                limit = limits::OVERRIDE_METADATA_BYTES_MAX
+            ),
+            Self::TooManyOwners => message!(
+                "override_author_limit",
+                "{limit} access keys have an override at this address, which is the limit",
+                limit = limits::OVERRIDE_OWNERS_MAX
+            ),
+        }
+    }
 }
 
 impl OverrideChange {

@@ -4,10 +4,10 @@
 //! get a new override. So an ending remembers the override that it was decided for, and removes
 //! only what is unchanged.
 
-use std::fmt;
-
 use crate::limits;
 use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::DataInfoId;
 
 use super::record::{Author, Override, Scope};
@@ -57,15 +57,19 @@ impl Override {
     }
 }
 
-impl fmt::Display for EndReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl ToMessage for EndReason {
+    fn to_message(&self) -> Message {
         match self {
-            Self::Deregistered => f.write_str("the provider deregistered the instance"),
+            Self::Deregistered => {
+                message!("override_deregistered", "the provider deregistered the instance")
+            }
             Self::Gone => {
                 let seconds = limits::OVERRIDE_TTL.as_secs();
-                write!(f, "the instance has been gone for {seconds} s")
+                message!("override_expired", "the instance has been gone for {seconds} s", seconds)
             }
-            Self::Revoked => f.write_str("its author may not publish the service any more"),
+            Self::Revoked => {
+                message!("override_revoked", "its author may not publish the service any more")
+            }
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::str::FromStr;
 
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use serde::{Deserialize, Serialize};
 
 /// An admin role. Each role includes the ones before it.
@@ -35,10 +37,11 @@ impl AdminRole {
 }
 
 impl FromStr for AdminRole {
-    type Err = &'static str;
+    type Err = Message;
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
         let named = Self::ALL.into_iter().find(|it| it.as_str() == name);
-        named.ok_or("must be nothing, read, operate or administer")
+        named
+            .ok_or(message!("parameter_admin_role", "must be nothing, read, operate or administer"))
     }
 }

@@ -7,7 +7,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::tools::namespace_name;
 
 /// The separator between the parts of a service name.
 const SEPARATOR: &str = "#@#";
@@ -38,6 +41,12 @@ impl fmt::Display for Pattern {
 }
 
 impl Pattern {
+    /// Its name, namespace and group. One that it omits is `*`.
+    pub fn parts(&self) -> [&str; 3] {
+        let mut parts = self.0.splitn(3, "#@#");
+        [(); 3].map(|()| parts.next().unwrap_or("*"))
+    }
+
     /// Returns whether the pattern matches the service.
     pub fn covers(&self, service: &DataInfoId) -> bool {
         self.covers_names([service.data_id(), service.instance_id(), service.group()])
@@ -105,6 +114,18 @@ fn matches(pattern: &str, text: &str) -> bool {
 
 #[cfg(test)]
 mod properties;
+
+impl ToMessage for Pattern {
+    fn to_message(&self) -> Message {
+        match self.parts() {
+            [name, ..] if name == &*self.0 => Message::verbatim(name),
+            [name, namespace, group] => {
+                let (pattern, namespace) = (self.to_string(), namespace_name(namespace));
+                message!("pattern", "{pattern}", pattern, name, namespace, group)
+            }
+        }
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ANONYMOUS, AdminRole, ImportState, Pattern, Permission, STORE_GROUP, UserPatterns};
 use crate::shared_map::SharedMap;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::{DataInfoId, OwnerTag};
 
 /// The instance id that tells a role from a key in their group.
@@ -41,6 +43,17 @@ impl PatternSet {
             Permission::ProposeConfig => &self.propose_config,
         }
     }
+
+    /// Like [`Self::of`], to change them.
+    pub fn of_mut(&mut self, permission: Permission) -> &mut Vec<Pattern> {
+        match permission {
+            Permission::Publish => &mut self.publish,
+            Permission::Subscribe => &mut self.subscribe,
+            Permission::ReadConfig => &mut self.read_config,
+            Permission::WriteConfig => &mut self.write_config,
+            Permission::ProposeConfig => &mut self.propose_config,
+        }
+    }
 }
 
 /// A permission as Nacos writes it. Its translation is stored too, so its meaning never changes.
@@ -58,12 +71,15 @@ impl NacosPermission {
     pub const PROPOSE: &str = "p";
 
     /// Translates a permission, or returns why it has no equivalent. See [`UserPatterns::add`].
-    pub fn new(resource: &str, action: &str, is_nacos_3: bool) -> Result<Self, &'static str> {
+    pub fn new(resource: &str, action: &str, is_nacos_3: bool) -> Result<Self, Message> {
         if !["r", "w", "rw"].contains(&action) {
-            return Err("the action must be r, w or rw");
+            return Err(message!("permission_action", "the action must be r, w or rw"));
         }
         if resource.contains(char::is_control) {
-            return Err("a resource must have no control character");
+            return Err(message!(
+                "permission_control_character",
+                "a resource must have no control character"
+            ));
         }
         let mut patterns = UserPatterns::default();
         patterns.add(resource, action, is_nacos_3)?;
@@ -79,13 +95,13 @@ impl NacosPermission {
         resource: &str,
         action: &str,
         is_nacos_3: bool,
-    ) -> Result<Self, &'static str> {
+    ) -> Result<Self, Message> {
         if action != Self::PROPOSE {
             return Self::new(resource, action, is_nacos_3);
         }
         let Self { resource, patterns, .. } = Self::new(resource, "w", is_nacos_3)?;
         if patterns.write_config.is_empty() {
-            return Err("only config entries have drafts");
+            return Err(message!("permission_drafts", "only config entries have drafts"));
         }
         let patterns = PatternSet { propose_config: patterns.write_config, ..Default::default() };
         Ok(Self { resource, action: action.to_owned(), patterns })

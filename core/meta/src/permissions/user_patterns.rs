@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 
 use super::{Pattern, PatternSet};
 use crate::config_store::DEFAULT_NAMESPACE;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID};
 use serde::Serialize;
 
@@ -34,16 +36,13 @@ impl From<UserPatterns> for PatternSet {
 
 impl UserPatterns {
     /// Adds a permission, or returns why it has no equivalent. Only Nacos 3 calls the default namespace `public` here.
-    pub fn add(
-        &mut self,
-        resource: &str,
-        action: &str,
-        is_nacos_3: bool,
-    ) -> Result<(), &'static str> {
-        const FORM: &str =
-            "expected NAMESPACE:GROUP: followed by *, naming/NAME, config/NAME or ai/NAME";
+    pub fn add(&mut self, resource: &str, action: &str, is_nacos_3: bool) -> Result<(), Message> {
+        const FORM: Message = message!(
+            "permission_resource",
+            "expected NAMESPACE:GROUP: followed by *, naming/NAME, config/NAME or ai/NAME"
+        );
         if resource.contains(|it| r"\^$|?+()[]{}#".contains(it)) {
-            return Err("patterns support only the wildcard *");
+            return Err(message!("permission_wildcard", "patterns support only the wildcard *"));
         }
         let (namespace, group, rest) = match resource.splitn(3, ':').collect::<Vec<_>>()[..] {
             ["*"] => ("*", "*", "*"),
@@ -63,9 +62,10 @@ impl UserPatterns {
             DEFAULT_NAMESPACE if is_nacos_3 => defaults,
             other if other == "*" || !defaults.iter().any(reaches) => [other; 2],
             _ => {
-                return Err(
-                    "it would cover the default namespace, which Nacos writes as an empty name",
-                );
+                return Err(message!(
+                    "permission_default_namespace",
+                    "it would cover the default namespace, which Nacos writes as an empty name"
+                ));
             }
         };
         for (patterns, its_kind, its_action, namespace) in [

@@ -6,19 +6,20 @@
 //! which must accept whatever an earlier release has put in a log.
 
 use super::MetaState;
-use crate::limits;
-use crate::{Blacklist, MetaCommand};
+use crate::{Blacklist, MetaCommand, limits};
 use rollcall_protocol::list_size::json_bytes;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::DataInfoId;
 
 /// The request that restores one value from a backup, without the value and its id.
 const RESTORE_REQUEST: &str = r#"{"values":[{"dataId":"","instanceId":"","group":"","data":""}]}"#;
 
 /// A part of a command that is too large to store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{what} of {bytes} bytes is too large to store: limit is {limit}")]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub struct OversizedSetting {
-    what: &'static str,
+    what: Message,
     bytes: usize,
     limit: usize,
 }
@@ -30,7 +31,7 @@ impl MetaState {
             MetaCommand::Put { data_info_id: id, value, .. } => {
                 // An id that is stored already takes no further room.
                 if self.provided(id).is_none() {
-                    check("id", id.len(), limits::PROVIDED_ID_BYTES_MAX)?;
+                    check(message!("part_id", "id"), id.len(), limits::PROVIDED_ID_BYTES_MAX)?;
                 }
                 check_restorable(id, value)
             }
@@ -40,7 +41,11 @@ impl MetaState {
             MetaCommand::AppsOff(clients) => {
                 let mut apps = clients.iter().filter_map(|off| off.app.as_ref());
                 apps.try_for_each(|app| {
-                    check("application name", app.len(), limits::NAME_BYTES_MAX)
+                    check(
+                        message!("part_app", "application name"),
+                        app.len(),
+                        limits::NAME_BYTES_MAX,
+                    )
                 })
             }
             // `apply` has all limits of config entries.
@@ -66,14 +71,27 @@ fn check_restorable(id: &DataInfoId, value: &str) -> Result<(), OversizedSetting
     let texts = [id.data_id(), id.instance_id(), id.group(), value];
     let bytes = texts.into_iter().map(json_bytes).sum();
     let limit = limits::HTTP_BODY_BYTES_MAX - RESTORE_REQUEST.len();
-    check("JSON-encoded value and id", bytes, limit)
+    check(message!("part_value", "JSON-encoded value and id"), bytes, limit)
 }
 
-fn check(what: &'static str, bytes: usize, limit: usize) -> Result<(), OversizedSetting> {
+fn check(what: Message, bytes: usize, limit: usize) -> Result<(), OversizedSetting> {
     if bytes > limit {
         return Err(OversizedSetting { what, bytes, limit });
     }
     Ok(())
+}
+
+impl ToMessage for OversizedSetting {
+    fn to_message(&self) -> Message {
+        let Self { what, bytes, limit } = self;
+        message!(
+            "setting_too_large",
+            "{what} of {bytes} bytes is too large to store: limit is {limit}",
+            what,
+            bytes,
+            limit
+        )
+    }
 }
 
 #[cfg(test)]

@@ -2,14 +2,14 @@
 //!
 //! Until the settings are upgraded, `apply` has one limit for all values, as in earlier releases.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 use super::{MetaState, is_reserved};
 use crate::MetaRefusal;
 use crate::address_lists::AddressList;
 use crate::limits::{self, ValueAmount};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::DataInfoId;
 
 /// The part of a quota's bytes, and of the number of overrides, that clients may fill.
@@ -78,43 +78,63 @@ impl Quota {
     }
 }
 
-impl fmt::Display for Quota {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Instances => "persistent instances",
-            Self::Overrides => "overrides",
-            Self::Services => "service settings",
-            Self::Namespaces => "namespaces",
-            Self::Keys => "access keys",
-            Self::Records => "cluster records",
-            Self::Data => "persistent data",
-        })
+impl ToMessage for Quota {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::Instances => message!("quota_instances", "persistent instances"),
+            Self::Overrides => message!("quota_overrides", "overrides"),
+            Self::Services => message!("quota_services", "service settings"),
+            Self::Namespaces => message!("quota_namespaces", "namespaces"),
+            Self::Keys => message!("quota_keys", "access keys"),
+            Self::Records => message!("quota_records", "cluster records"),
+            Self::Data => message!("quota_data", "persistent data"),
+        }
     }
 }
 
 /// There is no room for a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub enum StorageFull {
     /// A quota allows only this many values.
-    #[error("the quota of {0} is full: the limit of {1} entries is reached")]
     Count(Quota, usize),
     /// A quota allows only this many bytes.
-    #[error("the quota of {0} is full: the values would exceed the limit of {1} bytes")]
     Bytes(Quota, usize),
     /// The settings are not upgraded, and clients have filled their share.
-    #[error(
-        "the quota of {0} is full: until the next write has upgraded the settings, persistent instances, overrides, \
-         service settings and namespaces share {count} entries and {bytes} bytes",
-        count = limits::NACOS_PERSISTENT_MAX,
-        bytes = limits::NACOS_PERSISTENT_BYTES_MAX
-    )]
     Shared(Quota),
     /// Persistent instances may take only this much memory.
-    #[error(
-        "the quota of persistent instances is full: they would exceed the limit of {0} bytes of a \
-         node's memory budget; add memory, or raise [session] published_bytes_max"
-    )]
     Memory(usize),
+}
+
+impl ToMessage for StorageFull {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::Count(quota, limit) => message!(
+                "quota_of_entries",
+                "the quota of {quota} is full: the limit of {limit} entries is reached",
+                quota,
+                limit
+            ),
+            Self::Bytes(quota, limit) => message!(
+                "quota_of_bytes",
+                "the quota of {quota} is full: the values would exceed the limit of {limit} bytes",
+                quota,
+                limit
+            ),
+            Self::Shared(quota) => message!(
+                "quota_shared",
+                "the quota of {quota} is full: until the next write has upgraded the settings, persistent instances, overrides, service settings and namespaces share {count} entries and {bytes} bytes",
+                quota,
+                count = limits::NACOS_PERSISTENT_MAX,
+                bytes = limits::NACOS_PERSISTENT_BYTES_MAX
+            ),
+            Self::Memory(limit) => message!(
+                "quota_of_memory",
+                "the quota of persistent instances is full: they would exceed the limit of {limit} bytes of a node's memory budget; add memory, or raise [session] published_bytes_max",
+                limit
+            ),
+        }
+    }
 }
 
 impl MetaState {

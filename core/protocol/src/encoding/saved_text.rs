@@ -2,30 +2,32 @@
 //!
 //! Notepad adds a byte order mark, and `>` in Windows PowerShell writes UTF-16.
 
+use crate::message;
+use crate::message::Message;
 use encoding_rs::{Encoding, UTF_8};
 
 /// The byte order mark, as a character.
 pub const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The text without its byte order mark. The error is a reason such as "is not UTF-8 (line 3)".
-pub fn decode(mut bytes: Vec<u8>) -> Result<String, String> {
+pub fn decode(mut bytes: Vec<u8>) -> Result<String, Message> {
     let (encoding, mark_bytes) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
     bytes.drain(..mark_bytes);
     if encoding == UTF_8 {
         return exact_utf8(bytes);
     }
     let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes);
-    text.map(String::from).ok_or_else(|| "is damaged UTF-16".to_owned())
+    text.map(String::from).ok_or_else(|| message!("text_damaged_utf16", "is damaged UTF-16"))
 }
 
 /// The text byte for byte, which must be UTF-8. The error is a reason, as for [`decode`].
-pub fn exact_utf8(bytes: Vec<u8>) -> Result<String, String> {
+pub fn exact_utf8(bytes: Vec<u8>) -> Result<String, Message> {
     String::from_utf8(bytes).map_err(|error| match error.as_bytes() {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "is UTF-16, not UTF-8".to_owned(),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => message!("text_utf16", "is UTF-16, not UTF-8"),
         bytes => {
             let valid = &bytes[..error.utf8_error().valid_up_to()];
             let line = valid.split(|&byte| byte == b'\n').count();
-            format!("is not UTF-8 (line {line})")
+            message!("text_not_utf8", "is not UTF-8 (line {line})", line)
         }
     })
 }

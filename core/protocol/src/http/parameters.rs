@@ -3,12 +3,12 @@
 //! Every HTTP API of the node uses this parser. It rejects what it cannot decode, so that no request
 //! acts on a value other than the one its client meant.
 
-use std::fmt::Display;
 use std::str::FromStr;
 
 use percent_encoding::percent_decode;
 
-use crate::limits;
+use crate::message::{Message, ToMessage};
+use crate::{limits, message};
 
 /// The media type of a form.
 pub const FORM_TYPE: &str = "application/x-www-form-urlencoded";
@@ -16,8 +16,9 @@ pub const FORM_TYPE: &str = "application/x-www-form-urlencoded";
 const QUOTED_CHARS_MAX: usize = 64;
 /// Most requests have no more parameters than this.
 const USUAL_PARAMETERS: usize = 16;
-const INVALID_ESCAPE: &str = "has an invalid percent escape; write % as %25";
-const INVALID_TEXT: &str = "is not valid UTF-8";
+const INVALID_ESCAPE: Message =
+    message!("parameter_escape", "has an invalid percent escape; write % as %25");
+const INVALID_TEXT: Message = message!("parameter_encoding", "is not valid UTF-8");
 
 /// Decoded names and values, in request order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,30 +39,47 @@ struct ParameterSpan {
 /// Why a parameter cannot be used. The text names the parameter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct ParameterError(String);
+pub struct ParameterError(pub Message);
+
+impl ToMessage for ParameterError {
+    fn to_message(&self) -> Message {
+        self.0.clone()
+    }
+}
 
 impl ParameterError {
     /// The error for a `value` that is not what is `expected`, such as "a number".
-    pub fn invalid(name: &str, expected: impl Display, value: &str) -> Self {
+    pub fn invalid(name: &str, expected: impl ToMessage, value: &str) -> Self {
         let value = shortened(value);
-        Self(format!("parameter {name} must be {expected}, not {value:?}"))
+        Self(message!(
+            "parameter_type",
+            "parameter {name} must be {expected}, not {value:?}",
+            name,
+            expected,
+            value
+        ))
     }
 
     /// Does not repeat the value, which may be a password. An unusual name is not repeated either:
     /// it may be the rest of a value with an unescaped `&`.
-    fn undecodable(name: &[u8], reason: &str) -> Self {
+    fn undecodable(name: &[u8], reason: Message) -> Self {
         let is_usual = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
         if !name.iter().all(is_usual) {
-            return Self(format!("a parameter {reason}"));
+            return Self(message!("parameter_unnamed", "a parameter {reason}", reason));
         }
         let name = String::from_utf8_lossy(name);
-        Self(format!("parameter {:?} {reason}", shortened(&name)))
+        Self(message!(
+            "parameter_undecodable",
+            "parameter {name:?} {reason}",
+            reason,
+            name = shortened(&name)
+        ))
     }
 }
 
 impl From<ParameterError> for String {
     fn from(error: ParameterError) -> Self {
-        error.0
+        error.0.into()
     }
 }
 
@@ -82,7 +100,11 @@ impl Parameters {
         let is_ascii = encoded.is_ascii();
         for (count, pair) in split(encoded).enumerate() {
             if count == limits::HTTP_PARAMETERS_MAX {
-                return Err(ParameterError(format!("too many parameters: limit is {count}")));
+                return Err(ParameterError(message!(
+                    "parameter_count",
+                    "too many parameters: limit is {count}",
+                    count
+                )));
             }
             let (name, value) = split_pair(pair);
             let is_plain = is_ascii && memchr::memchr2(b'%', b'+', pair).is_none();
@@ -100,7 +122,9 @@ impl Parameters {
             };
             spans.push(ParameterSpan { name: name_start, value: value_start, end: bytes.len() });
         }
-        let text = into_text(bytes).map_err(|it| ParameterError(format!("a parameter {it}")))?;
+        let text = into_text(bytes).map_err(|reason| {
+            ParameterError(message!("parameter_unnamed", "a parameter {reason}", reason))
+        })?;
         Ok(Self { text, spans })
     }
 
@@ -155,7 +179,11 @@ impl Parameters {
         let first = self.first(name);
         let mut values = self.pairs().filter(|(key, _)| *key == name);
         if values.any(|(_, value)| Some(value) != first) {
-            let message = format!("parameter {name} is repeated with different values");
+            let message = message!(
+                "parameter_repeated",
+                "parameter {name} is repeated with different values",
+                name
+            );
             return Err(ParameterError(message));
         }
         Ok(first)
@@ -173,13 +201,21 @@ pub fn is_form_type(content_type: Option<&[u8]>) -> bool {
 /// Parses the value of parameter `name` as an integer of type `T`.
 pub fn number<T: FromStr>(name: &str, value: &str) -> Result<T, ParameterError> {
     let parsed = value.trim().parse();
-    parsed.map_err(|_| ParameterError::invalid(name, "an integer within its range", value))
+    parsed.map_err(|_| {
+        ParameterError::invalid(
+            name,
+            message!("expected_integer", "an integer within its range"),
+            value,
+        )
+    })
 }
 
 /// Parses the value of parameter `name` as a finite number.
 pub fn decimal(name: &str, value: &str) -> Result<f64, ParameterError> {
     let parsed = value.trim().parse().ok().filter(|it: &f64| it.is_finite());
-    parsed.ok_or_else(|| ParameterError::invalid(name, "a number", value))
+    parsed.ok_or_else(|| {
+        ParameterError::invalid(name, message!("expected_number", "a number"), value)
+    })
 }
 
 /// Parses the value of parameter `name` as a boolean, in the spellings that Spring accepts.
@@ -190,13 +226,13 @@ pub fn boolean(name: &str, value: &str) -> Result<bool, ParameterError> {
     } else if is_any(["false", "off", "no", "0"]) {
         Ok(false)
     } else {
-        Err(ParameterError::invalid(name, "true or false", value))
+        Err(ParameterError::invalid(name, message!("expected_boolean", "true or false"), value))
     }
 }
 
 /// Decodes one segment of a path, in which `+` is not a space. The error is a reason such as "is not
 /// valid UTF-8".
-pub fn decode_segment(segment: &str) -> Result<String, &'static str> {
+pub fn decode_segment(segment: &str) -> Result<String, Message> {
     check_escapes(segment.as_bytes())?;
     into_text(percent_decode(segment.as_bytes()).collect())
 }
@@ -218,7 +254,7 @@ fn split_pair(pair: &[u8]) -> (&[u8], &[u8]) {
 }
 
 /// Appends a name or a value, which must be valid UTF-8 by itself.
-fn decode(text: &[u8], into: &mut Vec<u8>) -> Result<(), &'static str> {
+fn decode(text: &[u8], into: &mut Vec<u8>) -> Result<(), Message> {
     let start = into.len();
     if !unescape(text, into) {
         return Err(INVALID_ESCAPE);
@@ -227,7 +263,7 @@ fn decode(text: &[u8], into: &mut Vec<u8>) -> Result<(), &'static str> {
     if decoded.is_ascii() || str::from_utf8(decoded).is_ok() { Ok(()) } else { Err(INVALID_TEXT) }
 }
 
-fn check_escapes(text: &[u8]) -> Result<(), &'static str> {
+fn check_escapes(text: &[u8]) -> Result<(), Message> {
     let mut escapes = text.split(|&byte| byte == b'%').skip(1);
     if escapes.all(|it| escaped_byte(it).is_some()) { Ok(()) } else { Err(INVALID_ESCAPE) }
 }
@@ -259,7 +295,7 @@ fn unescape(mut text: &[u8], into: &mut Vec<u8>) -> bool {
     is_valid
 }
 
-fn into_text(bytes: Vec<u8>) -> Result<String, &'static str> {
+fn into_text(bytes: Vec<u8>) -> Result<String, Message> {
     String::from_utf8(bytes).map_err(|_| INVALID_TEXT)
 }
 

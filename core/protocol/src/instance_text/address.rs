@@ -6,9 +6,10 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits;
+use crate::message::{Message, ToMessage};
 use crate::model::publisher::Publisher;
 use crate::nacos::instance::{InstanceText, is_host};
+use crate::{limits, message};
 
 /// Where an instance accepts calls. All spellings of an IP address or a host name are equal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -70,6 +71,12 @@ impl InstanceAddress {
     }
 }
 
+impl ToMessage for InstanceAddress {
+    fn to_message(&self) -> Message {
+        Message::verbatim(self)
+    }
+}
+
 impl fmt::Display for InstanceAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.host() {
@@ -80,20 +87,20 @@ impl fmt::Display for InstanceAddress {
 }
 
 impl FromStr for InstanceAddress {
-    type Err = String;
+    type Err = Message;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Message> {
         Self::of_text(text).ok_or_else(|| {
             let start = &text[..text.floor_char_boundary(limits::NAME_BYTES_MAX)];
-            format!("invalid address {start:?}: expected HOST:PORT")
+            message!("address_invalid", "invalid address {start:?}: expected HOST:PORT", start)
         })
     }
 }
 
 impl TryFrom<String> for InstanceAddress {
-    type Error = String;
+    type Error = Message;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, Message> {
         text.parse()
     }
 }

@@ -9,6 +9,8 @@ pub mod services;
 pub mod switches;
 pub mod targets;
 
+use crate::message;
+use crate::message::{Message, ToMessage};
 use crate::model::names::{DEFAULT_INSTANCE_ID, DataInfoId, is_blank};
 
 use super::{GROUP_SEPARATOR, PUBLIC_NAMESPACE};
@@ -69,4 +71,12 @@ pub fn instance_id(namespace: &str) -> &str {
 /// `group@@name`.
 pub fn grouped_name(service: &DataInfoId) -> String {
     format!("{}{GROUP_SEPARATOR}{}", service.group(), service.data_id())
+}
+
+impl ToMessage for DataInfoId {
+    fn to_message(&self) -> Message {
+        let namespace = namespace_name(self.instance_id());
+        let (id, name, group) = (self.to_string(), self.data_id(), self.group());
+        message!("service", "{id}", id, name, namespace, group)
+    }
 }

@@ -7,6 +7,8 @@
 use std::time::Duration;
 
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 use super::DataReport;
 use crate::limits;
@@ -46,10 +48,14 @@ pub(super) struct DiskSpeed {
 
 impl DiskSpeed {
     /// The message for operators, while the disk is slow.
-    pub(super) fn degraded_reason(&self) -> Option<String> {
+    pub(super) fn degraded_reason(&self) -> Option<Message> {
         self.is_slow.then(|| {
             let seconds = limits::SLOW_DISK_PERIOD.as_secs();
-            format!("slow disk: journal writes have been late for over {seconds} s")
+            message!(
+                "health_slow_disk",
+                "slow disk: journal writes have been late for over {seconds} s",
+                seconds
+            )
         })
     }
 

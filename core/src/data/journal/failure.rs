@@ -2,6 +2,8 @@
 //! valid again once a snapshot completes.
 
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::disk::DiskFailure;
 
 use super::disk_speed::DiskSpeed;
@@ -13,8 +15,8 @@ use super::{DataReport, Journal};
 
 impl Journal {
     /// Why the journal is degraded, for health checks.
-    pub fn degraded_reason(&self) -> Option<String> {
-        let failure = self.failure().map(str::to_owned);
+    pub fn degraded_reason(&self) -> Option<Message> {
+        let failure = self.failure().map(failure_reason);
         failure.or_else(|| self.speed.degraded_reason())
     }
 
@@ -49,8 +51,7 @@ impl Journal {
             return;
         }
         if retry_at.is_none() {
-            let message = failure.message.clone();
-            self.reports.push(DataReport::JournalDegraded(message));
+            self.reports.push(DataReport::JournalDegraded(failure_reason(&failure.message)));
         }
         self.gate.health.fail(now, failure.message);
         self.speed = DiskSpeed::default();
@@ -86,4 +87,8 @@ impl Journal {
             self.gate.health.retry_now(now);
         }
     }
+}
+
+fn failure_reason(error: &str) -> Message {
+    message!("journal_failed", "{error}", error)
 }

@@ -205,7 +205,7 @@ impl World {
     }
 
     pub(super) fn cause(&self, center: &str) -> String {
-        self.report(center).problem.map(|it| it.cause).unwrap_or_default()
+        self.report(center).problem.map(|it| it.cause.into()).unwrap_or_default()
     }
 
     pub(super) fn latest(&self, center: &str, name: &str) -> &CenterList {

@@ -5,35 +5,38 @@ use hyper::Method;
 use maud::Markup;
 use rollcall_admin::api::clients::PersistentChange::{Disable, Enable};
 use rollcall_admin::api::instances::OverrideAction;
-use rollcall_admin::api::{self, ApiCall, clients};
-use rollcall_admin::auth::route_policy::ConfigUse::{Propose, Read, Restore, Show, Write};
+use rollcall_admin::api::{self, ApiCall, clients, switches};
+use rollcall_admin::auth::route_policy::ConfigUse::{
+    Propose, Read, Restore, Show, ShowDrafts, Write,
+};
 use rollcall_admin::auth::route_policy::MemberRule::{
     AnyKey, AnyPermission, Configs, Publishers, RoleOnly, Services, Subscribers,
 };
-use rollcall_base::http::reply::Produces;
+use rollcall_admin::node::AdminNode;
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{ApiError, Produces};
 use rollcall_cluster::history::Cause::Operator;
 use rollcall_console as console;
 use rollcall_console::access::changes::{self, AccessAction};
 use rollcall_console::access::{roles, users};
-use rollcall_console::actions;
 use rollcall_console::actions::ConsoleAction::{
     self, DisableClients, EnableClients, PauseMoves, ResumeMoves, ResumePushing, StopPushing,
 };
 use rollcall_console::config_store::draft_page::{self, DraftAction};
 use rollcall_console::config_store::{
-    self, ai, copy, deletion, drafts, editor, export, gray, import, listeners, namespace_list,
-    proposal, purge, versions,
+    self, ai, copy, deletion, drafts, editor, export, gray, import, listeners, namespace,
+    namespace_list, proposal, purge, versions,
 };
+use rollcall_console::shown::Shown;
 use rollcall_console::{
-    Frame, PageContext, chosen_namespace, connections, instances, language_switch, operators,
-    password, paths, services, timeline,
+    Frame, PageContext, actions, chosen_namespace, connections, instances, language_switch,
+    operators, password, paths, services, timeline,
 };
+use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::Switch;
 use rollcall_meta_core::auth::AdminRole::Administer;
 
-use super::{
-    PartialRoute, Route, administer, declare, get, operate, post_query, set_switches, vital,
-};
+use super::{PartialRoute, Route, administer, declare, get, operate, post_query, vital};
 use crate::handler::{Constant, IntoResult, rendering, with};
 use crate::{AdminServer, own_password, sign_in};
 
@@ -70,6 +73,7 @@ pub(super) fn routes() -> Vec<Route> {
         (RoleOnly, forms()),
         (RoleOnly, access()),
         (RoleOnly, purges()),
+        (RoleOnly, namespace_changes()),
         (AnyKey, own_password()),
     ];
     let complete = |(rule, routes): (_, Vec<PartialRoute>)| {
@@ -98,7 +102,7 @@ fn config_pages() -> Vec<PartialRoute> {
         page(paths::CONFIG_GRAY_STOP, Frame::CONFIGS, gray::confirm_stop).configs(Show),
         page(paths::CONFIGS_AI, Frame::CONFIGS, ai::page).configs(Show),
         page(paths::CONFIGS_DRAFTS, Frame::CONFIGS, drafts::page).configs(Show),
-        page(paths::CONFIG_DRAFT, Frame::CONFIGS, draft_page::page).configs(Show),
+        page(paths::CONFIG_DRAFT, Frame::CONFIGS, draft_page::page).configs(ShowDrafts),
     ]
 }
 
@@ -127,7 +131,7 @@ fn pages() -> Vec<PartialRoute> {
 
 fn instance_forms() -> Vec<PartialRoute> {
     vec![
-        operate(paths::INSTANCE, with(api::instances::change, OverrideAction::SetFromForm)),
+        operate(paths::INSTANCE, rendering(instances::change)),
         operate(paths::LIFT, with(api::instances::change, OverrideAction::Lift)),
     ]
 }
@@ -143,11 +147,11 @@ fn config_forms() -> Vec<PartialRoute> {
             .requires(Administer)
             .configs(Write),
         administer(paths::CONFIG_EDIT, rendering(editor::save)).configs(Write),
-        administer(paths::CONFIG_DELETE, config_store::delete).configs(Write),
-        administer(paths::CONFIG_ROLLBACK, versions::roll_back).configs(Write),
-        administer(paths::CONFIG_GRAY_WIDEN, gray::widen).configs(Write),
-        administer(paths::CONFIG_GRAY_PROMOTE, gray::promote).configs(Write),
-        administer(paths::CONFIG_GRAY_STOP, gray::stop).configs(Write),
+        administer(paths::CONFIG_DELETE, rendering(config_store::delete)).configs(Write),
+        administer(paths::CONFIG_ROLLBACK, rendering(versions::roll_back)).configs(Write),
+        administer(paths::CONFIG_GRAY_WIDEN, rendering(gray::widen)).configs(Write),
+        administer(paths::CONFIG_GRAY_PROMOTE, rendering(gray::promote)).configs(Write),
+        administer(paths::CONFIG_GRAY_STOP, rendering(gray::stop)).configs(Write),
         post_query(paths::CONFIG_DRAFT_REVIEW, rendering(proposal::review))
             .requires(Administer)
             .configs(Propose),
@@ -161,12 +165,15 @@ fn config_forms() -> Vec<PartialRoute> {
 /// The routes to which the pages of the cluster submit their changes.
 fn forms() -> Vec<PartialRoute> {
     vec![
-        operate(DisableClients.path(), with(clients::persistent, Disable)).removes(Operator),
-        operate(EnableClients.path(), with(clients::persistent, Enable)),
-        operate(StopPushing.path(), set_switches(&[Switch::StopPush], true)),
-        operate(ResumePushing.path(), set_switches(&[Switch::StopPush], false)),
-        operate(PauseMoves.path(), set_switches(&[Switch::SlotMoves], false)),
-        operate(ResumeMoves.path(), set_switches(&[Switch::SlotMoves], true)),
+        confirmed(DisableClients, async |node, call| {
+            clients::persistent(node, call, Disable).await
+        })
+        .removes(Operator),
+        confirmed(EnableClients, async |node, call| clients::persistent(node, call, Enable).await),
+        switch(StopPushing, &[Switch::StopPush], true),
+        switch(ResumePushing, &[Switch::StopPush], false),
+        switch(PauseMoves, &[Switch::SlotMoves], false),
+        switch(ResumeMoves, &[Switch::SlotMoves], true),
     ]
 }
 
@@ -175,7 +182,18 @@ fn purges() -> Vec<PartialRoute> {
         page(paths::CONFIG_PURGE, Frame::CONFIGS, purge::confirm)
             .requires(Administer)
             .configs(Restore),
-        administer(paths::CONFIG_PURGE, purge::perform).configs(Restore),
+        administer(paths::CONFIG_PURGE, rendering(purge::perform)).configs(Restore),
+    ]
+}
+
+fn namespace_changes() -> Vec<PartialRoute> {
+    vec![
+        page(paths::NAMESPACE, Frame::CONFIGS, namespace::page).requires(Administer).configs(Show),
+        administer(paths::NAMESPACE, rendering(namespace::rename)).configs(Write),
+        page(paths::NAMESPACE_DELETE, Frame::CONFIGS, namespace::confirm_deletion)
+            .requires(Administer)
+            .configs(Show),
+        administer(paths::NAMESPACE_DELETE, rendering(namespace::delete)).configs(Write),
     ]
 }
 
@@ -254,4 +272,22 @@ fn confirmation(action: ConsoleAction) -> PartialRoute {
     page(action.path(), Frame::ADMIN.titled_by_key("common.confirm"), async move |context| {
         actions::confirmation(context, action).await
     })
+}
+
+/// The route that performs an action, if the state is the one that its confirmation has shown.
+fn confirmed(
+    action: ConsoleAction,
+    perform: impl AsyncFn(&dyn AdminNode, &ApiCall) -> Result<HttpResponse, ApiError> + Constant,
+) -> PartialRoute {
+    operate(action.path(), async move |server: &AdminServer, call: &ApiCall| {
+        let form =
+            &Params::from_form(&call.request.head.headers, &call.request.body).unwrap_or_default();
+        let context = &PageContext { params: form, ..server.page_context(call) };
+        Shown::check(context, async || Ok(actions::shown(context, action).await)).await?;
+        perform(&*call.node, call).await
+    })
+}
+
+fn switch(action: ConsoleAction, which: &'static [Switch], on: bool) -> PartialRoute {
+    confirmed(action, async move |node, _| switches::set(node, which, on).await)
 }

@@ -4,6 +4,7 @@ use rollcall_core::query::centers::{CenterProblem, CenterReport};
 use rollcall_meta_core::MetaCommand;
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::cluster::ClusterId;
+use rollcall_protocol::message::Message;
 use serde::Deserialize;
 
 use super::*;
@@ -170,7 +171,7 @@ fn refusing(age_ms: u64) -> CenterReport {
         is_connected: true,
         current: 2,
         refused: 1,
-        problem: Some(CenterProblem { cause: "<denied>".to_owned(), age_ms, service }),
+        problem: Some(CenterProblem { cause: Message::verbatim("<denied>"), age_ms, service }),
         ..CenterReport::default()
     }
 }

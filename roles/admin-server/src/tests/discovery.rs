@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::*;
+use rollcall_protocol::message::Message;
 
 #[test]
 fn servers_are_listed_in_the_format_that_clients_parse() {
@@ -117,7 +118,7 @@ fn a_leaving_server_is_listed_only_if_there_is_no_other() {
 #[test]
 fn an_unready_node_names_itself_last_in_every_response() {
     let node = golden();
-    node.facts.borrow_mut().unready_reason = Some("isolated".into());
+    node.facts.borrow_mut().unready_reason = Some(Message::verbatim("isolated"));
     node.facts.borrow_mut().preference = DiscoveryPreference::Last;
     let port = TestPort::of(&node, SESSION);
     assert_eq!(port.get("/api/servers/query").body, "127.0.0.1:9600");

@@ -1,6 +1,7 @@
 //! Health and readiness by role and phase.
 
 use rollcall_meta_core::membership::{AbsentNode, UnhealthyNode};
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::NodeId;
 use rollcall_raft::raft::RaftStatus;
 
@@ -60,7 +61,7 @@ fn the_runtime_and_warnings_are_reported_without_affecting_health() {
     assert!(!port.get("/console").body.contains("Configuration warnings"));
 
     node.facts.borrow_mut().runtime = "epoll";
-    node.facts.borrow_mut().warnings = ["<bolt> is open".to_owned()].into();
+    node.facts.borrow_mut().warnings = [Message::verbatim("<bolt> is open")].into();
 
     let cluster = port.get("/api/cluster").json();
     assert_eq!(cluster["runtime"], "epoll");
@@ -89,7 +90,7 @@ fn the_root_path_redirects_to_the_console_on_every_port_even_while_starting() {
 #[test]
 fn a_cluster_member_reports_its_runtime_and_names_failed_nodes_by_address() {
     let node = golden();
-    node.facts.borrow_mut().warnings = ["links are not encrypted".to_owned()].into();
+    node.facts.borrow_mut().warnings = [Message::verbatim("links are not encrypted")].into();
     let health = RaftStatus {
         voters: [1, 2, 3].map(NodeId).to_vec(),
         voter_addresses: [(NodeId(3), "10.0.0.3:9610".to_owned())].into(),
@@ -119,7 +120,7 @@ fn a_cluster_member_reports_its_runtime_and_names_failed_nodes_by_address() {
 fn an_isolated_node_is_unready_on_every_port_and_shows_its_degraded_mode() {
     let node = golden();
     node.cluster.replace(Some(fake::two_nodes()));
-    node.facts.borrow_mut().unready_reason = Some("cut off".into());
+    node.facts.borrow_mut().unready_reason = Some(Message::verbatim("cut off"));
     node.facts.borrow_mut().is_isolated = true;
 
     for role in [SESSION, META, DATA] {
@@ -152,7 +153,7 @@ fn each_unhealthy_node_is_reported_once() {
         address: format!("10.0.0.{number}:9610").into(),
         is_ready,
         is_down,
-        reasons: vec![format!("reason {number}")],
+        reasons: vec![Message::verbatim(format!("reason {number}"))],
     };
     let mut cluster = ClusterFacts {
         health: Some(RaftStatus {

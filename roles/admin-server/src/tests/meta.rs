@@ -123,7 +123,7 @@ fn a_value_is_put_queried_and_removed() {
         port.post("/persistentData/put", &value(1024, "hello")).is_ok("application/json", SUCCESS)
     );
     let older = port.post("/persistentData/put", &value(1000, "older"));
-    let why = "{\"success\":false,\"message\":\"version 1000 is not newer than 1024\"}";
+    let why = "{\"success\":false,\"message\":\"version 1000 is not newer than 1024\",\"code\":\"value_outdated\"}";
     assert!(older.is_ok("application/json", why), "{older:?}");
     let expected_body = "{\"success\":true,\"message\":null,\"data\":{\"dataId\":\"com.example.golden.Config\",\
                  \"group\":\"DEFAULT_GROUP\",\"instanceId\":\"DEFAULT_INSTANCE_ID\",\"version\":1024,\"data\":\"hello\"}}";
@@ -144,7 +144,7 @@ fn a_missing_field_is_named_in_the_error() {
         assert_eq!(response.status, StatusCode::BAD_REQUEST, "{response:?}");
         assert_eq!(
             response.json(),
-            json!({ "success": false, "message": format!("parameter {name} is missing") })
+            json!({ "success": false, "code": "parameter_missing", "message": format!("parameter {name} is missing") })
         );
     };
 

@@ -11,7 +11,10 @@ fn an_unknown_path_is_404_with_a_message() {
             let response = TestPort::of(&golden(), role).get(path);
             assert_eq!(response.status, StatusCode::NOT_FOUND);
             let message = format!("no such path on this port: {path}");
-            assert_eq!(response.json(), json!({ "success": false, "message": message }));
+            assert_eq!(
+                response.json(),
+                json!({ "success": false, "code": "no_such_path", "message": message })
+            );
         }
     }
 }

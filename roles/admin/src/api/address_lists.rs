@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::address_lists::AddressList;
+use rollcall_protocol::message::Message;
 
 use crate::node::AdminNode;
 use crate::operations::settings;
@@ -15,7 +16,7 @@ pub(super) async fn update(
     node: &dyn AdminNode,
     list: AddressList,
     change: impl Fn(&mut Vec<IpAddr>),
-) -> Result<Result<(), String>, ApiError> {
+) -> Result<Result<(), Message>, ApiError> {
     let decide = |state: &MetaState| {
         let mut ips = list.read(state);
         change(&mut ips);

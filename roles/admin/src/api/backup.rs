@@ -25,6 +25,8 @@ use rollcall_meta_core::cluster_settings::is_record;
 use rollcall_meta_core::config_store::ConfigStore;
 use rollcall_meta_core::overrides::is_override_id;
 use rollcall_meta_core::{MetaCommand, MetaState, OffApp, OffClient, Switch, replicas_id};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::DataInfoId;
 use serde::{Deserialize, Serialize};
 
@@ -117,7 +119,7 @@ struct DisabledClient {
 pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     if call.params.boolean("stale")? != Some(true) {
         check_current(node).await.map_err(|why| ApiError::Unavailable {
-            why: format!("this node may lack recent changes ({why}); use another node, or pass --allow-stale (stale=true over HTTP)"),
+            why: message!("backup_stale", "this node may lack recent changes ({why}); use another node, or pass --allow-stale (stale=true over HTTP)", why),
         })?;
     }
     let configs = included_configs(call)?;
@@ -176,13 +178,15 @@ pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, 
     if is_plain { response.await } else { encryption::seal(node, response.await?, summary).await }
 }
 
-async fn check_current(node: &dyn AdminNode) -> Result<(), String> {
+async fn check_current(node: &dyn AdminNode) -> Result<(), Message> {
     // Until a node has joined, it has only the settings that it had saved.
     if node.cluster().is_some_and(|it| !it.is_up_to_date) {
-        return Err("it has not joined its cluster".to_owned());
+        return Err(message!("backup_not_joined", "it has not joined its cluster"));
     }
     let caught_up = settings::catch_up(node).await;
-    caught_up.map_err(|_| "a majority of the meta nodes has not confirmed its state".to_owned())
+    caught_up.map_err(|_| {
+        message!("backup_unconfirmed", "a majority of the meta nodes has not confirmed its state")
+    })
 }
 
 /// All config entries, or an empty store if the caller asks for none. A backup never has only
@@ -193,7 +197,7 @@ fn included_configs(call: &ApiCall) -> Result<Option<ConfigStore>, ApiError> {
         Some(false) => Ok(Some(ConfigStore::default())),
         None => Ok(call.configs.whole_store()),
         Some(true) => call.configs.whole_store().map(Some).ok_or(ApiError::Forbidden {
-            why: "a backup of the config entries needs the admin token, the role administer, or a key with --read-config '*'",
+            why: message!("backup_needs_read_config", "a backup of the config entries needs the admin token, the role administer, or a key with --read-config '*'"),
         }),
     }
 }
@@ -287,15 +291,19 @@ fn parse(call: &ApiCall) -> Result<Backup, ApiError> {
     serde_json::from_slice(decrypted.as_deref().unwrap_or(&call.request.body)).map_err(|error| {
         ApiError::Body {
             why: match error.is_data() {
-                true => format!("is not a valid backup: {}", record::without_value(&error)),
-                false => format!("is not JSON: {error}"),
+                true => message!(
+                    "backup_invalid",
+                    "is not a valid backup: {error}",
+                    error = record::without_value(&error)
+                ),
+                false => message!("parameter_json", "is not JSON: {error}", error),
             },
         }
     })
 }
 
 /// What restoring does to settings and clients that exist. Changes of single keys are reported separately.
-fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool) -> Vec<String> {
+fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool) -> Vec<Message> {
     let (mut effects, mut closes) = (Vec::new(), false);
     for command in commands {
         match command {
@@ -311,40 +319,52 @@ fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool
                 closes = true;
             }
             MetaCommand::SetSwitch { switch, on, .. } => {
-                effects.push(format!("the switch {} is now {on}", switch.data_info_id().data_id()));
+                effects.push(message!(
+                    "restore_switch",
+                    "the switch {data_id} is now {on}",
+                    data_id = switch.data_info_id().data_id(),
+                    on
+                ));
             }
             MetaCommand::Put { data_info_id, .. }
                 if state.provided(data_info_id).is_some_and(|it| it.value.is_some()) =>
             {
-                effects.push(format!("the existing value of {data_info_id} was replaced"));
+                effects.push(message!(
+                    "restore_replaced",
+                    "the existing value of {data_info_id} was replaced",
+                    data_info_id
+                ));
             }
             MetaCommand::AppsOff(clients) => {
-                effects
-                    .push(format!("clients that were enabled are now disabled: {}", clients.len()));
+                effects.push(message!(
+                    "restore_disabled",
+                    "clients that were enabled are now disabled: {count}",
+                    count = clients.len()
+                ));
             }
             _ => {}
         }
     }
     if closes && !requires_keys && !closed::is_closed(state) {
         effects.push(
-            "the registry had no access keys, and clients now need one unless the key anonymous admits them; the keys \
-             have their previous secrets only if the cluster's name and secret, or access.root, are the same"
-                .to_owned(),
+            message!("restore_first_keys", "the registry had no access keys, and clients now need one unless the key anonymous admits them; the keys have their previous secrets only if the cluster's name and secret, or access.root, are the same"),
         );
     }
     effects
 }
 
 /// What an operator must know about the password of a restored key.
-fn password_warning(state: &MetaState, name: &str, key: &AccessKey) -> Option<String> {
+fn password_warning(state: &MetaState, name: &str, key: &AccessKey) -> Option<Message> {
     if key.lacks_hash() {
-        return Some(format!(
-            "the backup lacks the password of key {name}; set one with `rollcall access rotate-key`"
+        return Some(message!(
+            "restore_lacks_password",
+            "the backup lacks the password of key {name}; set one with `rollcall access rotate-key`",
+            name
         ));
     }
     let existing = AccessKey::find(state, name)?;
     (existing.password_hash != key.password_hash && key.has_secret(existing.born_ms, 0)).then(|| {
-        format!("key {name} may have another password in the backup; its clients keep their registrations and tokens")
+        message!("restore_other_password", "key {name} may have another password in the backup; its clients keep their registrations and tokens", name)
     })
 }
 

@@ -18,6 +18,8 @@ use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::{Pattern, Permission};
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::{MetaCommand, MetaRefusal, MetaState};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use serde_json::json;
 
 use super::{ApiCall, meta, openness, patterns};
@@ -71,8 +73,10 @@ fn describe(center: &Center, all: &[Center]) -> RemoteCenter {
 pub async fn add(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let name = name(call)?;
     if name == node.facts().data_center {
-        return Ok(reply::refused(&format!(
-            "{name:?} is the local data center; use the name of the remote one"
+        return Ok(reply::refused(message!(
+            "center_is_local",
+            "{name:?} is the local data center; use the name of the remote one",
+            name
         )));
     }
     let servers = servers(call.params.required("servers")?)?;
@@ -82,13 +86,17 @@ pub async fn add(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, A
     settings::require_current(node).await?;
     match identity::check(node, name, &servers).await {
         Ok(doubts) => warnings.extend(doubts),
-        Err(why) => return Ok(reply::refused(&why)),
+        Err(why) => return Ok(reply::refused(why)),
     }
     store(node, warnings, |all| {
         let existing = all.iter().find(|center| *center.name == *name);
         let max = limits::CENTERS_MAX;
         if existing.is_none() && all.len() >= max {
-            return Err(format!("the limit of {max} remote data centers is reached"));
+            return Err(message!(
+                "center_limit",
+                "the limit of {max} remote data centers is reached",
+                max
+            ));
         }
         let mut options = existing.map(|it| it.options.clone()).unwrap_or_default();
         if let Some(patterns) = &failover {
@@ -123,8 +131,8 @@ pub async fn pause(
 /// Stores the data center that `decide` derives from the current ones, and responds with it.
 async fn store(
     node: &dyn AdminNode,
-    warnings: Vec<String>,
-    decide: impl Fn(&[Center]) -> Result<Center, String>,
+    warnings: Vec<Message>,
+    decide: impl Fn(&[Center]) -> Result<Center, Message>,
 ) -> Result<HttpResponse, ApiError> {
     let stored = RefCell::new(None);
     let changed = settings::change(node, |state| {
@@ -136,7 +144,7 @@ async fn store(
     });
     Ok(match changed.await? {
         Ok(()) => openness::confirm(stored.take(), warnings, 0),
-        Err(why) => reply::refused(&why),
+        Err(why) => reply::refused(why),
     })
 }
 
@@ -180,10 +188,10 @@ pub async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse
     changed.await.map(meta::response)
 }
 
-fn find<'a>(all: &'a [Center], name: &str) -> Result<&'a Center, String> {
+fn find<'a>(all: &'a [Center], name: &str) -> Result<&'a Center, Message> {
     all.iter().find(|center| *center.name == *name).ok_or_else(|| {
         let near = near_matches::among(name, all.iter().map(|it| &*it.name));
-        format!("unknown remote data center {name:?}{near}")
+        message!("center_unknown", "unknown remote data center {name:?}{near}", name, near)
     })
 }
 
@@ -195,9 +203,10 @@ pub fn name(call: &ApiCall) -> Result<&str, ApiError> {
     } else {
         Err(ApiError::Parameter {
             name: "name",
-            why: format!(
-                "must be at most {} bytes long and contain no whitespace",
-                limits::NAME_BYTES_MAX
+            why: message!(
+                "center_name",
+                "must be at most {limit} bytes long and contain no whitespace",
+                limit = limits::NAME_BYTES_MAX
             ),
         })
     }
@@ -207,9 +216,7 @@ fn servers(text: &str) -> Result<Vec<Box<str>>, ApiError> {
     let server = |text: &str| {
         center_server(text.trim()).ok_or_else(|| ApiError::Parameter {
             name: "servers",
-            why: format!(
-                "must list session servers (10.1.0.1) or discovery URLs (http://10.1.0.1), not {text:?}"
-            ),
+            why: message!("center_servers", "must list session servers (10.1.0.1) or discovery URLs (http://10.1.0.1), not {text:?}", text),
         })
     };
     let servers: Result<Vec<_>, _> = text.split(',').map(server).collect();
@@ -217,27 +224,42 @@ fn servers(text: &str) -> Result<Vec<Box<str>>, ApiError> {
 }
 
 /// The patterns in all parameters `failover`, or none for `noFailover`. `None` keeps the stored ones.
-fn failover(params: &Params, warnings: &mut Vec<String>) -> Result<Option<Vec<Pattern>>, ApiError> {
-    let invalid = |why: String| Err(ApiError::Parameter { name: "failover", why });
+fn failover(
+    params: &Params,
+    warnings: &mut Vec<Message>,
+) -> Result<Option<Vec<Pattern>>, ApiError> {
+    let invalid = |why: Message| Err(ApiError::Parameter { name: "failover", why });
     let lists = params.pairs().filter(|(name, _)| *name == "failover");
     let mut texts = Vec::new();
     for text in lists.flat_map(|(_, list)| list.split(',')).map(str::trim) {
         let (count_max, bytes_max) = (limits::CENTER_PATTERNS_MAX, limits::NAME_BYTES_MAX);
         if text.is_empty() || text.len() > bytes_max || text.contains(char::is_control) {
-            return invalid(format!(
-                "must list patterns of 1 to {bytes_max} bytes without control characters"
+            return invalid(message!(
+                "center_patterns",
+                "must list patterns of 1 to {bytes_max} bytes without control characters",
+                bytes_max
             ));
         } else if text.split("#@#").count() > 3 {
-            return invalid(format!("must be SERVICE[#@#NAMESPACE[#@#GROUP]], not {text:?}"));
+            return invalid(message!(
+                "center_pattern",
+                "must be SERVICE[#@#NAMESPACE[#@#GROUP]], not {text:?}",
+                text
+            ));
         } else if texts.contains(&text) {
             continue;
         } else if texts.len() == count_max {
-            return invalid(format!("must list at most {count_max} patterns"));
+            return invalid(message!(
+                "center_pattern_count",
+                "must list at most {count_max} patterns",
+                count_max
+            ));
         }
         texts.push(text);
     }
     match (params.boolean("noFailover")?.unwrap_or_default(), texts.is_empty()) {
-        (true, false) => invalid("cannot be combined with noFailover".to_owned()),
+        (true, false) => {
+            invalid(message!("center_no_failover", "cannot be combined with noFailover"))
+        }
         (false, true) => Ok(None),
         _ => Ok(Some(patterns::parse(&texts.join(","), Permission::Subscribe, &[], warnings))),
     }

@@ -15,6 +15,8 @@ use rollcall_core::query::AdminCommand;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::address_lists::AddressList;
 use rollcall_meta_core::{MetaCommand, OffApp, OffClient};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::Name;
 use serde::Serialize;
@@ -52,12 +54,12 @@ pub async fn connections(
     action: ClientAction,
 ) -> Result<HttpResponse, ApiError> {
     if call.request.body.is_empty() {
-        return Ok(reply::refused("Request can not be null."));
+        return Ok(reply::refused(Message::verbatim("Request can not be null.")));
     }
     let body = params::json_body(call.headers(), &call.request.body)?;
     let connections = connect_ids(&body)?;
     if connections.is_empty() {
-        return Ok(reply::refused("ConnectIds can not be null."));
+        return Ok(reply::refused(Message::verbatim("ConnectIds can not be null.")));
     }
     let command = match action {
         ClientAction::Disable => {
@@ -72,8 +74,9 @@ pub async fn connections(
 }
 
 fn connect_ids(body: &Value) -> Result<Vec<SocketAddr>, ApiError> {
-    let invalid =
-        || ApiError::Body { why: "must be {\"connectIds\":[…]} with no other fields".into() };
+    let invalid = || ApiError::Body {
+        why: message!("connect_ids_body", "must be {\"connectIds\":[…]} with no other fields"),
+    };
     let fields = body.as_object().ok_or_else(invalid)?;
     if fields.keys().any(|name| name != "connectIds") {
         return Err(invalid());
@@ -89,8 +92,11 @@ fn connect_ids(body: &Value) -> Result<Vec<SocketAddr>, ApiError> {
 
 fn connect_id(id: &Value) -> Result<SocketAddr, ApiError> {
     let invalid = || {
-        let why =
-            format!("must list ip:port or objects with clientHostAddress and clientPort, not {id}");
+        let why = message!(
+            "connect_ids",
+            "must list ip:port or objects with clientHostAddress and clientPort, not {id}",
+            id
+        );
         ApiError::Parameter { name: "connectIds", why }
     };
     match id {
@@ -170,7 +176,7 @@ pub async fn on_this_node(
     action: ClientAction,
 ) -> Result<HttpResponse, ApiError> {
     let Some(selector) = SelectedClients::from_form(call)? else {
-        return Ok(reply::refused("ips is empty"));
+        return Ok(reply::refused(Message::verbatim("ips is empty")));
     };
     let affected = node.execute(selector.into_one_time(action)).await?;
     Ok(applied(affected))
@@ -183,10 +189,10 @@ pub async fn in_this_zone(
     action: ClientAction,
 ) -> Result<HttpResponse, ApiError> {
     let Some(selector) = SelectedClients::from_form(call)? else {
-        return Ok(reply::refused("ips is empty"));
+        return Ok(reply::refused(Message::verbatim("ips is empty")));
     };
     let outcome = session_nodes::execute_in_zone(node, selector.into_one_time(action)).await?;
-    Ok(outcome.map_or_else(|why| reply::refused(&why), applied))
+    Ok(outcome.map_or_else(|why| reply::refused(why), applied))
 }
 
 /// `/api/clientManager/…` on the meta port: a persistent change on all session nodes.
@@ -197,7 +203,7 @@ pub async fn persistent(
 ) -> Result<HttpResponse, ApiError> {
     match change(node, call, kind).await? {
         Ok(proposed) => Ok(applied(proposed.affected)),
-        Err(why) => Ok(reply::refused(&why)),
+        Err(why) => Ok(reply::refused(why)),
     }
 }
 
@@ -231,7 +237,10 @@ fn by_side_command(call: &ApiCall, format: SofaFormat) -> Result<Option<MetaComm
     if form.raw("app").is_some() {
         return Err(ApiError::Parameter {
             name: "app",
-            why: "is not accepted on this path; set \"app\" in each entry of ips".into(),
+            why: message!(
+                "app_not_accepted",
+                "is not accepted on this path; set \"app\" in each entry of ips"
+            ),
         });
     }
     let clients: Vec<Value> = serde_json::from_str(text).map_err(|_| invalid_entry())?;
@@ -241,7 +250,10 @@ fn by_side_command(call: &ApiCall, format: SofaFormat) -> Result<Option<MetaComm
 }
 
 fn invalid_entry() -> ApiError {
-    let why = "must be a list of {\"address\":…,\"pub\":…,\"sub\":…} with pub or sub set to true";
+    let why = message!(
+        "address_sides",
+        "must be a list of {\"address\":…,\"pub\":…,\"sub\":…} with pub or sub set to true"
+    );
     ApiError::Parameter { name: "ips", why: why.into() }
 }
 
@@ -271,7 +283,7 @@ async fn change(
     node: &dyn AdminNode,
     call: &ApiCall,
     kind: PersistentChange,
-) -> Result<Result<ProposalOutcome, String>, ApiError> {
+) -> Result<Result<ProposalOutcome, Message>, ApiError> {
     let command = match kind {
         PersistentChange::DisableBySide => by_side_command(call, node.facts().sofa_format)?,
         PersistentChange::Disable => {
@@ -288,10 +300,10 @@ async fn change(
         }
     };
     let Some(command) = command else {
-        return Ok(Err("ips is empty".into()));
+        return Ok(Err(Message::verbatim("ips is empty")));
     };
     let proposed = split_refusal(node.propose(command).await)?;
-    Ok(proposed.map_err(|refusal| refusal.to_string()))
+    Ok(proposed.map_err(|refusal| refusal.to_message()))
 }
 
 /// Records whether these clients keep their connections when the next command enables them.
@@ -299,7 +311,7 @@ async fn mark_reduced(
     node: &dyn AdminNode,
     ips: BTreeSet<IpAddr>,
     is_reduced: bool,
-) -> Result<Result<(), String>, ApiError> {
+) -> Result<Result<(), Message>, ApiError> {
     let mark = |reduced: &mut Vec<IpAddr>| {
         reduced.retain(|ip| !ips.contains(ip));
         if is_reduced {

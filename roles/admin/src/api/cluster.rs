@@ -16,6 +16,8 @@ use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::cluster::NodeRecord as Listed;
 use rollcall_meta_core::membership::{UnhealthyNode, forget_absent_node};
 use rollcall_meta_core::{MetaCommand, drained};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::NodeId;
 use rollcall_raft::raft::RaftStatus;
 
@@ -110,7 +112,7 @@ fn fault_texts(
     facts: &NodeFacts,
     cluster: Option<&ClusterFacts>,
     silent: &[NodeId],
-) -> Vec<String> {
+) -> Vec<Message> {
     let all = faults::all(HealthInputs {
         facts,
         cluster,
@@ -126,7 +128,7 @@ async fn stopped_voters(
     node: &dyn AdminNode,
     cluster: &ClusterFacts,
     silent: &[NodeId],
-) -> Vec<String> {
+) -> Vec<Message> {
     let is_member = |id: NodeId| cluster.nodes.iter().any(|it| it.id == id);
     let responds = |id: NodeId| is_member(id) && !silent.contains(&id);
     if cluster.health.is_some() || !cluster.leader.is_some_and(responds) {
@@ -177,18 +179,19 @@ pub async fn set_state(
     let leaving = cluster.slots.map(|slots| slots.leaving).unwrap_or_default();
     let stays = |it: &Listed| it.roles.data && it.id != target && !leaving.contains(&it.id);
     if state == NodeState::Leaving && !cluster.nodes.iter().any(stays) {
-        return Ok(reply::refused(
-            "cannot drain the last data node: no other node can take its slots",
-        ));
+        return Ok(reply::refused(message!(
+            "last_data_node",
+            "cannot drain the last data node: no other node can take its slots"
+        )));
     }
     if let Some(command) = drain_command(node, target, state == NodeState::Leaving)
         && let Err(refusal) = split_refusal(node.propose(command).await)?
     {
-        return Ok(reply::refused(&refusal.to_string()));
+        return Ok(reply::refused(refusal.to_message()));
     }
     match split_refusal(node.set_state(target, state).await)? {
         Ok(()) => Ok(reply::success()),
-        Err(refusal) => Ok(reply::refused(&refusal.to_string())),
+        Err(refusal) => Ok(reply::refused(refusal.to_message())),
     }
 }
 
@@ -198,14 +201,19 @@ pub async fn forget(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse
         let (cluster, name) = (require_cluster(node)?, call.params.required("node")?);
         let Some(absent) = find_absent(&cluster, name)? else {
             let member = find(&cluster, name)?.label();
-            return Ok(Err(format!(
-                "node {member} is a member that is not down or stopped; drain and stop it first"
+            return Ok(Err(message!(
+                "node_is_member",
+                "node {member} is a member that is not down or stopped; drain and stop it first",
+                member
             )));
         };
         if absent.roles.meta {
             let (label, id) = (absent.label(), hex(absent.id.0));
-            return Ok(Err(format!(
-                "node {label} is a meta node; remove it with `rollcall meta remove {id}`"
+            return Ok(Err(message!(
+                "node_is_meta",
+                "node {label} is a meta node; remove it with `rollcall meta remove {id}`",
+                label,
+                id
             )));
         }
         Ok(Ok(Some(forget_absent_node(state, absent.id))))
@@ -230,7 +238,9 @@ fn drain_command(node: &dyn AdminNode, target: NodeId, is_drained: bool) -> Opti
 
 /// The node's cluster, or an error on a standalone node.
 pub(crate) fn require_cluster(node: &dyn AdminNode) -> Result<ClusterFacts, ApiError> {
-    node.cluster().ok_or(ApiError::Invalid { why: "this node is not part of a cluster".into() })
+    node.cluster().ok_or(ApiError::Invalid {
+        why: message!("standalone", "this node is not part of a cluster"),
+    })
 }
 
 /// Finds the member with this name, id or address.
@@ -239,11 +249,20 @@ pub fn find<'a>(cluster: &'a ClusterFacts, name: &str) -> Result<&'a Listed, Api
         return Ok(member);
     }
     let why = match find_absent(cluster, name)? {
-        Some(absent) => format!("node {} is down; see `rollcall status`", absent.label()),
+        Some(absent) => message!(
+            "node_is_down",
+            "node {label} is down; see `rollcall status`",
+            label = absent.label()
+        ),
         None => {
             let nodes = cluster.nodes.iter().chain(cluster.absent.iter().map(|it| &it.node));
             let near = near_matches::among(name, nodes.map(|it| &*it.name));
-            format!("unknown node {name:?}{near}; see `rollcall status`")
+            message!(
+                "node_unknown",
+                "unknown node {name:?}{near}; see `rollcall status`",
+                name,
+                near
+            )
         }
     };
     Err(ApiError::Invalid { why })
@@ -267,8 +286,10 @@ fn find_among<'a>(
     match (matches.next(), matches.next()) {
         (found, None) => Ok(found),
         _ => Err(ApiError::Invalid {
-            why: format!(
-                "several nodes are named {name:?}; use the id or address from `rollcall status`"
+            why: message!(
+                "node_ambiguous",
+                "several nodes are named {name:?}; use the id or address from `rollcall status`",
+                name
             ),
         }),
     }
@@ -290,7 +311,13 @@ pub(crate) fn parse_replica_count(name: &'static str, text: &str) -> Result<u8, 
     let (least, most) = (COPIES.start(), COPIES.end());
     copies.ok_or_else(|| ApiError::Parameter {
         name,
-        why: format!("must be from {least} to {most}, not {text}"),
+        why: message!(
+            "parameter_between",
+            "must be from {least} to {most}, not {text}",
+            least,
+            most,
+            text
+        ),
     })
 }
 

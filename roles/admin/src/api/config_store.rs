@@ -23,6 +23,8 @@ use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::config_store::{ConfigEntry, DEFAULT_NAMESPACE, Percent, address_list};
 use rollcall_meta_core::namespaces::is_alias;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -162,14 +164,17 @@ pub async fn set(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse
 }
 
 /// The given addresses, or those in the header with which Nacos takes them.
-fn beta_addresses(call: &ApiCall, given: Option<&str>) -> Result<Option<String>, String> {
+fn beta_addresses(call: &ApiCall, given: Option<&str>) -> Result<Option<String>, Message> {
     // An import copies a rule as it is, so that the rule selects the same clients as in Nacos.
     let parse = |it: &str| if is_from_nacos(call) { Ok(it.to_owned()) } else { address_list(it) };
     let mut addresses = given.map(parse).transpose()?;
     for header in call.headers().get_all("betaIps") {
         let listed = address_list(&String::from_utf8_lossy(header.as_bytes()))?;
         if addresses.as_ref().is_some_and(|it| *it != listed) {
-            return Err("the request has betaIps twice, with different addresses".to_owned());
+            return Err(message!(
+                "beta_addresses_twice",
+                "the request has betaIps twice, with different addresses"
+            ));
         }
         addresses = Some(listed);
     }
@@ -179,7 +184,7 @@ fn beta_addresses(call: &ApiCall, given: Option<&str>) -> Result<Option<String>,
 /// The parameter `grayPercent`. An empty one is an error, so that content for a few clients never reaches all.
 fn percent_in(params: &Params) -> Result<Option<Percent>, ApiError> {
     let percent = params.raw("grayPercent").map(str::parse::<Percent>).transpose();
-    let why = "must be a whole number from 1 to 100".to_owned();
+    let why = message!("parameter_percentage", "must be a whole number from 1 to 100");
     percent.map_err(|_| ApiError::Parameter { name: "grayPercent", why })
 }
 
@@ -188,7 +193,7 @@ fn is_from_nacos(call: &ApiCall) -> bool {
 }
 
 /// An import from Nacos does not wait for a check of content that is in use already.
-async fn warnings_of(call: &ApiCall, entries: &[Arc<ConfigEntry>]) -> Vec<String> {
+async fn warnings_of(call: &ApiCall, entries: &[Arc<ConfigEntry>]) -> Vec<Message> {
     match is_from_nacos(call) {
         true => call.configs.warnings_without_syntax(entries),
         false => call.configs.warnings(entries).await,
@@ -218,7 +223,8 @@ pub async fn import(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespo
         Some("skip") => ImportAction::Skip,
         Some("overwrite") => ImportAction::Overwrite,
         Some(_) => {
-            let (name, why) = ("onConflict", "must be abort, skip or overwrite".to_owned());
+            let (name, why) =
+                ("onConflict", message!("batch_policy", "must be abort, skip or overwrite"));
             return Err(ApiError::Parameter { name, why });
         }
     };
@@ -227,7 +233,8 @@ pub async fn import(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespo
     let namespaces = Vec::from_iter(namespaces);
     let (count, most) = (records.len() + namespaces.len(), limits::CONFIG_REQUEST_ENTRIES_MAX);
     if count > most {
-        let why = format!("has {count} entries: limit is {most}");
+        let why =
+            message!("batch_entry_count", "has {count} entries: limit is {most}", count, most);
         return Err(ApiError::Body { why });
     }
     // The report compares the entries with those of this node.
@@ -283,9 +290,10 @@ fn editor(call: &ApiCall) -> Result<ConfigEditor<'_>, ApiError> {
     match call.params.value("via") {
         None => Ok(call.configs.editor(Protocol::Admin.as_str())),
         Some(IMPORT_COMMAND) => Ok(call.configs.editor(IMPORT_COMMAND)),
-        Some(_) => {
-            Err(ApiError::Parameter { name: "via", why: format!("must be {IMPORT_COMMAND}") })
-        }
+        Some(_) => Err(ApiError::Parameter {
+            name: "via",
+            why: message!("parameter_via", "must be {command}", command = IMPORT_COMMAND),
+        }),
     }
 }
 
@@ -294,7 +302,7 @@ fn limit_in(params: &Params, default: usize, most: usize) -> Result<usize, ApiEr
     let limit = limit.ok().filter(|limit| (1..=most).contains(limit));
     limit.ok_or_else(|| ApiError::Parameter {
         name: "limit",
-        why: format!("must be from 1 to {most}"),
+        why: message!("parameter_range_from", "must be from 1 to {most}", most),
     })
 }
 
@@ -308,7 +316,11 @@ fn check_parameters(call: &ApiCall, known: &[&str]) -> Result<(), ApiError> {
     if call.params.pairs().all(|(name, _)| known.contains(&name)) {
         return Ok(());
     }
-    let why = format!("unknown parameter; this path takes {}", known.join(", "));
+    let why = message!(
+        "parameter_unknown",
+        "unknown parameter; this path takes {known}",
+        known = known.join(", ")
+    );
     Err(ApiError::Invalid { why })
 }
 
@@ -323,13 +335,19 @@ fn check_no_body(call: &ApiCall) -> Result<(), ApiError> {
     if matches!(call.request.body.trim_ascii(), b"" | b"{}") {
         return Ok(());
     }
-    Err(ApiError::Body { why: "must be empty; this path takes parameters in the URL".to_owned() })
+    Err(ApiError::Body {
+        why: message!("body_not_empty", "must be empty; this path takes parameters in the URL"),
+    })
 }
 
 fn body<T: DeserializeOwned>(call: &ApiCall) -> Result<T, ApiError> {
     reply::check_type(call.headers(), reply::JSON)?;
     serde_json::from_slice(&call.request.body).map_err(|error| ApiError::Body {
-        why: format!("is not valid: {}", record::without_value(&error)),
+        why: message!(
+            "body_invalid",
+            "is not valid: {error}",
+            error = record::without_value(&error)
+        ),
     })
 }
 

@@ -12,6 +12,7 @@ use rollcall_cluster::slots::SlotRow;
 use rollcall_core::limits;
 use rollcall_core::query::{DatumRow, PageCursor, PublisherRow, Query, Selection, SharedPublisher};
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::model::publisher::Publisher;
 use rollcall_protocol::model::version::DatumVersion;
@@ -86,7 +87,12 @@ async fn remote_datum(
     let nodes = nodes.into_iter().flatten();
     let holders = nodes.filter(|it| row.holders().any(|holder| holder == it.id));
     let holders: Vec<_> = holders.map(|it| label(&it)).collect();
-    let why = format!("no node that stores {id} is responding: {}", holders.join(", "));
+    let why = message!(
+        "datum_unavailable",
+        "no node that stores {id} is responding: {holders}",
+        id,
+        holders = holders.join(", ")
+    );
     Err(ApiError::Unavailable { why })
 }
 
@@ -156,8 +162,9 @@ pub async fn by_connection(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let body = params::json_body(call.headers(), &call.request.body)?;
-    let invalid =
-        || ApiError::Body { why: "must be an object of strings, such as {\"ip\":\"port\"}".into() };
+    let invalid = || ApiError::Body {
+        why: message!("body_of_strings", "must be an object of strings, such as {\"ip\":\"port\"}"),
+    };
     let pairs = body.as_object().ok_or_else(invalid)?.iter();
     let connections = pairs.map(|(left, right)| {
         let right = right.as_str().ok_or_else(invalid)?;

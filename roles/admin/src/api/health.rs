@@ -12,6 +12,7 @@ use std::cell::Cell;
 use hyper::StatusCode;
 use rollcall_base::http::reply::{CommonResponse, json_with, text};
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::message;
 
 use super::ApiCall;
 use crate::Role;
@@ -26,7 +27,12 @@ pub async fn check(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let facts = &node.facts();
     if !role.is_in(facts.roles) {
         let (role, roles) = (role.as_str(), facts.roles);
-        let message = format!("this node does not have the {role} role; its roles are {roles}");
+        let message = message!(
+            "lacks_role",
+            "this node does not have the {role} role; its roles are {roles}",
+            role,
+            roles = roles.to_string()
+        );
         let outcome = CommonResponse { success: false, message: Some(&message) };
         return json_with(StatusCode::NOT_FOUND, &outcome);
     }

@@ -13,6 +13,7 @@ use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::AdminRole;
 use rollcall_meta_core::overrides::{Author, Override, OverrideChange, all_overrides};
 use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::refusal::RefusalKind;
 
@@ -24,7 +25,10 @@ use crate::peer_query::ServiceScope;
 use crate::queries::failovers;
 
 const NOT_OWN: ApiError = ApiError::Forbidden {
-    why: "permission denied: only an operator can change an instance that another access key has registered (unless a role lets both keys publish its service), pin an override, or change a pinned one",
+    why: message!(
+        "instance_not_own",
+        "permission denied: only an operator can change an instance that another access key has registered (unless a role lets both keys publish its service), pin an override, or change a pinned one"
+    ),
 };
 
 /// What to do with the override of an instance.
@@ -145,9 +149,13 @@ pub async fn change(
     let changed = overrides::change(node, &caller, &call.caller, &service, &address, &change);
     let mut response = match changed.await {
         Ok(_) => reply::success(),
-        Err(refusal) if refusal.kind == RefusalKind::NotFound => {
-            reply::refused(&format!("{address} of {service}: {refusal}"))
-        }
+        Err(refusal) if refusal.kind == RefusalKind::NotFound => reply::refused(message!(
+            "about_instance",
+            "{address} of {service}: {refusal}",
+            address,
+            service,
+            refusal = refusal.message
+        )),
         Err(refusal) if refusal.kind == RefusalKind::Denied => return Err(NOT_OWN),
         Err(refusal) => return Err(refusal.into()),
     };
@@ -164,7 +172,10 @@ fn caller(call: &ApiCall, service: &DataInfoId) -> Result<Caller, ApiError> {
     let member = call.member.as_ref().filter(|it| it.services.may_publish(service));
     let principal = member.ok_or(PUBLISH_DENIED)?.principal.clone();
     overrides::check_client(&call.node.meta(), peer.ip()).map_err(|_| ApiError::Forbidden {
-        why: "permission denied: an operator has disabled publishing from your address",
+        why: message!(
+            "publishing_disabled",
+            "permission denied: an operator has disabled publishing from your address"
+        ),
     })?;
     Ok(Caller::new(Some(principal), peer, Protocol::Admin))
 }

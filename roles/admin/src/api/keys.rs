@@ -14,6 +14,8 @@ use rollcall_base::text::near_matches;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{AccessKey, ImportState, PasswordHash, first_user};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use serde_json::json;
 
 use super::{ApiCall, centers, openness, patterns};
@@ -97,7 +99,7 @@ async fn store(
     call: &ApiCall,
     options: ChangeOptions,
     edit: KeyEdit<'_>,
-    notes: Vec<String>,
+    notes: Vec<Message>,
 ) -> Result<HttpResponse, AccessError> {
     let name = input::name(call)?;
     let key = edited(&node.meta(), call, name, edit)?;
@@ -138,7 +140,10 @@ pub async fn add(
     let hash = input::password_hash(call, current.and_then(|it| it.password_hash)).await?;
     let (current, now_ms) = (AccessKey::find(&node.meta(), name), node.wall_ms());
     if current.is_none() && hash.is_none() && centers::name(call)?.contains(':') {
-        return Ok(reply::refused("a key name must not contain a colon"));
+        return Ok(reply::refused(message!(
+            "key_name_colon",
+            "a key name must not contain a colon"
+        )));
     }
     let mut warnings = Vec::new();
     let stored = |permission| current.as_ref().map_or(&[][..], |it| it.patterns(permission));
@@ -185,13 +190,13 @@ fn rotated(
     now_ms: u64,
     until_ms: u64,
 ) -> Result<AccessKey, AccessError> {
-    key.rotate(hash, now_ms, until_ms).map_err(|it| AccessError::Refused(it.to_string()))?;
+    key.rotate(hash, now_ms, until_ms).map_err(|it| AccessError::Refused(it.to_message()))?;
     Ok(key)
 }
 
 fn unknown_key(meta: &MetaState, name: &str) -> AccessError {
     let near = near_matches::among(name, AccessKey::all(meta).keys());
-    AccessError::Refused(format!("unknown access key {name:?}{near}"))
+    AccessError::Refused(message!("key_unknown", "unknown access key {name:?}{near}", name, near))
 }
 
 /// `/api/access/remove?name=&anyway=`: revokes a key.
@@ -209,9 +214,10 @@ pub async fn remove(
     match writer.commit(&plan).await {
         Ok(()) => access::forget_bindings(node, name).await,
         Err(error) if error.is_lockout() => {
-            return Ok(reply::refused(&format!(
-                "{}; after a leak, replace its secret with `rollcall access rotate-key --overlap 0`",
-                openness::explain(&error)
+            return Ok(reply::refused(message!(
+                "key_after_leak",
+                "{error}; after a leak, replace its secret with `rollcall access rotate-key --overlap 0`",
+                error = openness::explain(&error)
             )));
         }
         Err(error) => return openness::fail(error),

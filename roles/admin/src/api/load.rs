@@ -2,6 +2,7 @@
 
 use rollcall_base::http::reply::{ApiError, JSON, json, typed};
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::message;
 
 use super::{ApiCall, cluster};
 use crate::node::{AdminNode, label};
@@ -26,7 +27,7 @@ pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, 
     }
     let body = ask(node, target.id, Load).await;
     let body = body.map_err(|_| ApiError::Unavailable {
-        why: format!("node {} did not respond", label(target)),
+        why: message!("node_unanswered", "node {node} did not respond", node = label(target)),
     })?;
     Ok(typed(JSON, body))
 }

@@ -11,6 +11,8 @@ use rollcall_meta_core::address_lists::AddressList;
 use rollcall_meta_core::auth::{is_access_id, public_value};
 use rollcall_meta_core::cluster_settings::is_record;
 use rollcall_meta_core::{Blacklist, MetaCommand, Switch, replicas_id};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::DataInfoId;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -24,14 +26,18 @@ use crate::operations::settings;
 pub async fn decision_mode(_: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     match call.request.body.trim_ascii() {
         b"" | b"\"RUNTIME\"" | b"\"OFF\"" => Ok(reply::success()),
-        _ => Err(ApiError::Body { why: "must be \"RUNTIME\" or \"OFF\", with the quotes".into() }),
+        _ => Err(ApiError::Body {
+            why: message!("print_switch_body", "must be \"RUNTIME\" or \"OFF\", with the quotes"),
+        }),
     }
 }
 
 /// `/blacklist/update`: replaces the blacklist.
 pub async fn blacklist(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let text = std::str::from_utf8(&call.request.body);
-    let text = text.map_err(|_| ApiError::Body { why: "is not valid UTF-8".into() })?;
+    let text = text.map_err(|_| ApiError::Body {
+        why: message!("parameter_encoding", "is not valid UTF-8"),
+    })?;
     let command = MetaCommand::Blacklist {
         blacklist: parse_blacklist(text)?,
         text: text.into(),
@@ -42,26 +48,37 @@ pub async fn blacklist(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespo
 
 fn parse_blacklist(text: &str) -> Result<Blacklist, ApiError> {
     let body = serde_json::from_str::<Value>(text);
-    let body = body.map_err(|error| ApiError::Body { why: format!("is not JSON: {error}") })?;
-    let invalid = |why: String| ApiError::Body { why };
-    let types = body.as_object().ok_or_else(|| invalid("must be an object".into()))?;
+    let body = body.map_err(|error| ApiError::Body {
+        why: message!("parameter_json", "is not JSON: {error}", error),
+    })?;
+    let invalid = |why: Message| ApiError::Body { why };
+    let types = body
+        .as_object()
+        .ok_or_else(|| invalid(message!("expected_object", "must be an object")))?;
     let mut blacklist = Blacklist::default();
     for (name, matches) in types {
         let list = match name.as_str() {
             "FORBIDDEN_PUB" => &mut blacklist.publishers,
             "FORBIDDEN_SUB_BY_PREFIX" => &mut blacklist.subscribers,
             other => {
-                return Err(invalid(format!(
-                    "has the unknown list {other:?}; expected FORBIDDEN_PUB or FORBIDDEN_SUB_BY_PREFIX"
+                return Err(invalid(message!(
+                    "blacklist_list",
+                    "has the unknown list {other:?}; expected FORBIDDEN_PUB or FORBIDDEN_SUB_BY_PREFIX",
+                    other
                 )));
             }
         };
-        let matches = matches
-            .as_object()
-            .ok_or_else(|| invalid(format!("field {name} must be an object")))?;
+        let matches = matches.as_object().ok_or_else(|| {
+            invalid(message!("blacklist_field", "field {name} must be an object", name))
+        })?;
         for (how, ips) in matches {
             if how != "IP_FULL" {
-                return Err(invalid(format!("field {name} supports only IP_FULL, not {how}")));
+                return Err(invalid(message!(
+                    "blacklist_match",
+                    "field {name} supports only IP_FULL, not {how}",
+                    name,
+                    how
+                )));
             }
             list.extend(parse_ips(name, ips)?);
         }
@@ -71,7 +88,12 @@ fn parse_blacklist(text: &str) -> Result<Blacklist, ApiError> {
 
 fn parse_ips(name: &str, ips: &Value) -> Result<BTreeSet<IpAddr>, ApiError> {
     let invalid = |what: &Value| ApiError::Body {
-        why: format!("field {name}.IP_FULL must list IP addresses, not {what}"),
+        why: message!(
+            "blacklist_addresses",
+            "field {name}.IP_FULL must list IP addresses, not {what}",
+            name,
+            what
+        ),
     };
     let parse = |ip: &Value| {
         let parsed = ip.as_str().and_then(|text| text.trim().parse::<IpAddr>().ok());
@@ -90,13 +112,17 @@ struct StoredValueRequest {
 impl StoredValueRequest {
     fn parse(call: &ApiCall) -> Result<Self, ApiError> {
         let body = params::json_body(call.headers(), &call.request.body)?;
-        let fields = body.as_object().ok_or(ApiError::Body { why: "must be an object".into() })?;
+        let fields = body
+            .as_object()
+            .ok_or(ApiError::Body { why: message!("expected_object", "must be an object") })?;
         if let Some(unknown) =
             fields.keys().find(|name| !PERSISTENCE_FIELDS.contains(&name.as_str()))
         {
-            let why = format!(
-                "has the unknown field {unknown:?}; expected {}",
-                PERSISTENCE_FIELDS.join(", ")
+            let why = message!(
+                "body_unknown_field",
+                "has the unknown field {unknown:?}; expected {fields}",
+                unknown,
+                fields = PERSISTENCE_FIELDS.join(", ")
             );
             return Err(ApiError::Body { why });
         }
@@ -107,8 +133,10 @@ impl StoredValueRequest {
         };
         let id = DataInfoId::new(&name("dataId")?, &name("instanceId")?, &name("group")?);
         if is_record(&id) {
-            let why = format!(
-                "{id} is a cluster-wide setting: change it in the configuration of all nodes"
+            let why = message!(
+                "setting_of_cluster",
+                "{id} is a cluster-wide setting: change it in the configuration of all nodes",
+                id
             );
             return Err(ApiError::Invalid { why });
         }
@@ -128,7 +156,9 @@ fn text_field(fields: &Map<String, Value>, name: &'static str) -> Result<Option<
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text.clone())),
         Some(scalar @ (Value::Number(_) | Value::Bool(_))) => Ok(Some(scalar.to_string())),
-        Some(_) => Err(ApiError::Parameter { name, why: "must be a string".into() }),
+        Some(_) => {
+            Err(ApiError::Parameter { name, why: message!("parameter_string", "must be a string") })
+        }
     }
 }
 
@@ -137,7 +167,11 @@ fn version_field(fields: &Map<String, Value>) -> Result<i64, ApiError> {
     let version = text.trim().parse::<i64>().ok().filter(|version| *version >= 0);
     version.ok_or_else(|| ApiError::Parameter {
         name: "version",
-        why: format!("must be an integer from 0 to 2^63 - 1, not {text}"),
+        why: message!(
+            "parameter_value_version",
+            "must be an integer from 0 to 2^63 - 1, not {text}",
+            text
+        ),
     })
 }
 
@@ -167,7 +201,12 @@ pub fn put_command(id: DataInfoId, version: i64, value: Arc<str>) -> Result<Meta
     if let Some(switch) = Switch::ALL.into_iter().find(|switch| switch.data_info_id() == id) {
         let on = value.parse().map_err(|_| ApiError::Parameter {
             name: "data",
-            why: format!("must be true or false for {id}, not {value:?}"),
+            why: message!(
+                "parameter_switch",
+                "must be true or false for {id}, not {value:?}",
+                id,
+                value
+            ),
         })?;
         return Ok(MetaCommand::SetSwitch { switch, on, version });
     }
@@ -199,13 +238,13 @@ pub async fn apply(node: &dyn AdminNode, command: MetaCommand) -> Result<HttpRes
         Ok(ProposalOutcome { affected, .. }) => {
             Ok(reply::with_result(reply::success(), ChangeResult::Applied(affected)))
         }
-        Err(refusal) => Ok(reply::refused(&refusal.to_string())),
+        Err(refusal) => Ok(reply::refused(refusal.to_message())),
     }
 }
 
 /// The response to a change that may have been refused.
-pub(super) fn response(outcome: Result<(), String>) -> HttpResponse {
-    outcome.map_or_else(|why| reply::refused(&why), |()| reply::success())
+pub(super) fn response(outcome: Result<(), Message>) -> HttpResponse {
+    outcome.map_or_else(|why| reply::refused(why), |()| reply::success())
 }
 
 /// `/persistentData/query?dataInfoId=`.
@@ -244,7 +283,7 @@ pub async fn shutdown(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespon
     let text = form.required("shutdown")?;
     let requested = text.parse().map_err(|_| ApiError::Parameter {
         name: "shutdown",
-        why: format!("must be true or false, not {text:?}"),
+        why: message!("parameter_boolean", "must be true or false, not {text:?}", text),
     })?;
     apply(node, MetaCommand::Shutdown { requested }).await
 }

@@ -16,6 +16,7 @@ use rollcall_core::query::{
     ConnectionRow, PageCursor, PublisherRow, Query, Selection, SubscriberRow,
 };
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::Instance;
 use serde_json::{Map, Value, json};
@@ -160,7 +161,11 @@ fn client(name: &str) -> Result<SocketAddr, ApiError> {
         address.and_then(|(port, ip)| Some((ip.parse::<IpAddr>().ok()?, port.parse().ok()?)));
     address.map(SocketAddr::from).ok_or_else(|| ApiError::Parameter {
         name: "clientId",
-        why: format!("must be a connection id such as 1700000000000_10.0.0.7_51234, not {name:?}"),
+        why: message!(
+            "parameter_client_id",
+            "must be a connection id such as 1700000000000_10.0.0.7_51234, not {name:?}",
+            name
+        ),
     })
 }
 

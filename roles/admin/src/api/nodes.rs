@@ -8,6 +8,7 @@ use rollcall_base::config::SofaFormat;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -82,7 +83,7 @@ pub(super) fn parse_role(name: &str) -> Result<Role, ApiError> {
     let role = roles.find(|role| role.as_str().eq_ignore_ascii_case(name));
     role.ok_or_else(|| ApiError::Parameter {
         name: "type",
-        why: format!("must be session, data or meta, not {name:?}"),
+        why: message!("parameter_node_type", "must be session, data or meta, not {name:?}", name),
     })
 }
 

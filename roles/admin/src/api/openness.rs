@@ -5,6 +5,8 @@ use rollcall_base::admin_api::change::ChangeResponse;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::MetaCommand;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use serde_json::Value;
 
 use super::ApiCall;
@@ -18,7 +20,7 @@ pub(super) async fn apply(
     call: &ApiCall,
     commands: Vec<MetaCommand>,
     data: Option<Value>,
-    notes: Vec<String>,
+    notes: Vec<Message>,
 ) -> Result<HttpResponse, ApiError> {
     let options = ChangeOptions { is_dry_run: false, anyway: is_confirmed(call)? };
     let mut writer = AccessWriter::new(node, &call.access, options);
@@ -54,10 +56,10 @@ pub(super) fn report(
 }
 
 /// The reason for a refusal, and how to override it.
-pub(super) fn explain(error: &AccessError) -> String {
+pub(super) fn explain(error: &AccessError) -> Message {
     match error.is_lockout() {
-        true => format!("{error}; to do it regardless, pass --anyway"),
-        false => error.to_string(),
+        true => message!("needs_anyway", "{error}; to do it regardless, pass --anyway", error),
+        false => error.to_message(),
     }
 }
 
@@ -65,7 +67,7 @@ pub(super) fn explain(error: &AccessError) -> String {
 pub(super) fn fail(error: AccessError) -> Result<HttpResponse, ApiError> {
     match error {
         AccessError::Failed(_) | AccessError::Invalid(_) => Err(error.into()),
-        _ => Ok(reply::refused(&explain(&error))),
+        _ => Ok(reply::refused(explain(&error))),
     }
 }
 
@@ -77,11 +79,11 @@ pub(super) fn fail_midway(
     if done.warnings.is_empty() {
         return fail(error);
     }
-    Ok(reply::refused(&format!("{}; {}", explain(&error), done.warnings.join("; "))))
+    Ok(reply::refused(done.warnings.iter().cloned().fold(explain(&error), Message::followed_by)))
 }
 
 /// The response to a change that has affected this many connections of the node.
-pub(super) fn confirm(data: Option<Value>, warnings: Vec<String>, affected: u64) -> HttpResponse {
+pub(super) fn confirm(data: Option<Value>, warnings: Vec<Message>, affected: u64) -> HttpResponse {
     let confirmation = ChangeResponse::confirmed(data, warnings);
     let mut response = reply::json(&confirmation);
     response.extensions_mut().insert(ChangeWarnings(confirmation.warnings));

@@ -6,6 +6,8 @@
 
 use rollcall_meta_core::auth::{Pattern, PatternSet, Permission};
 use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::DEFAULT_INSTANCE_ID;
 
 use crate::api::ApiCall;
@@ -14,7 +16,7 @@ use crate::api::ApiCall;
 pub(super) fn from_request<'a>(
     call: &ApiCall,
     stored: &dyn Fn(Permission) -> &'a [Pattern],
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Message>,
 ) -> PatternSet {
     let mut read = |parameter, permission| {
         let list = call.params.value(parameter).unwrap_or_default();
@@ -35,7 +37,7 @@ pub(super) fn parse(
     list: &str,
     permission: Permission,
     stored: &[Pattern],
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Message>,
 ) -> Vec<Pattern> {
     let texts = list.split(',').map(str::trim).filter(|it| !it.is_empty());
     let mut patterns = Vec::from_iter(texts.map(Pattern::from));
@@ -51,20 +53,14 @@ pub(super) fn parse(
         let spelled = pattern.in_namespace(default);
         match (means_default, pattern.reaches_namespace(default)) {
             (true, false) if patterns.contains(&spelled) => {}
-            (true, false) if stored.contains(&pattern) && !stored.contains(&spelled) => warnings.push(format!(
-                "the stored pattern {pattern} does not cover the default namespace; to cover it, add {spelled}"
-            )),
+            (true, false) if stored.contains(&pattern) && !stored.contains(&spelled) => warnings.push(message!("pattern_lacks_default", "the stored pattern {pattern} does not cover the default namespace; to cover it, add {spelled}", pattern, spelled)),
             (true, false) => {
                 if pattern.namespace().is_some_and(|it| it.contains('*')) {
-                    warnings.push(format!(
-                        "the pattern {pattern} also covers the default namespace, whose name is {DEFAULT_NAMESPACE}"
-                    ));
+                    warnings.push(message!("pattern_covers_default", "the pattern {pattern} also covers the default namespace, whose name is {namespace}", pattern, namespace = DEFAULT_NAMESPACE));
                 }
                 patterns.push(spelled);
             }
-            (false, true) => warnings.push(format!(
-                "the pattern {pattern} also covers services of the default namespace, whose instance id is {default}"
-            )),
+            (false, true) => warnings.push(message!("pattern_covers_services", "the pattern {pattern} also covers services of the default namespace, whose instance id is {default}", pattern, default)),
             _ => {}
         }
     }

@@ -10,6 +10,7 @@ use rollcall_core::limits;
 use rollcall_core::query::{PageCursor, Query, RegistrationRow};
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message::ToMessage;
 use serde::Serialize;
 
 use crate::node::{AdminNode, QueryError};
@@ -115,7 +116,7 @@ impl RowResponse {
 
 fn abort(error: QueryError) -> Interrupted {
     tracing::warn!(target: "rollcall::admin::gather", unanswered = %error, "HTTP response aborted");
-    Interrupted(error.to_string())
+    Interrupted(error.to_message())
 }
 
 /// Waits for a turn of the node's main loop after each chunk.

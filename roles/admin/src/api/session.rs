@@ -15,6 +15,7 @@ use rollcall_core::query::{
 };
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::overrides::{EffectiveInstance, effective_instances};
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::model::publisher::Holder;
 use rollcall_protocol::nacos::PersistentInstance;
@@ -43,7 +44,11 @@ impl RegistrationKinds {
             "pub" => (false, false, true),
             "all" => (true, true, true),
             _ => {
-                let why = format!("must be pub, sub, wat or all, not {text:?}");
+                let why = message!(
+                    "parameter_registration_kind",
+                    "must be pub, sub, wat or all, not {text:?}",
+                    text
+                );
                 return Err(ApiError::Parameter { name: "type", why });
             }
         };
@@ -156,7 +161,11 @@ async fn remote_registrations(
         Ok(response) => Ok((other.advertised.clients.unwrap_or_default(), response)),
         Err(_) => Err(QueryError {
             core: None,
-            why: format!("node {} did not respond; retry", label(&other)),
+            why: message!(
+                "node_unanswered_retry",
+                "node {node} did not respond; retry",
+                node = label(&other)
+            ),
         }),
     });
     responses.collect()
@@ -185,8 +194,9 @@ pub async fn by_connection(
     let kinds = RegistrationKinds::parse(&call.capture)?;
     let body = params::json_body(call.headers(), &call.request.body)?;
     let texts = serde_json::from_value::<Vec<String>>(body);
-    let texts = texts
-        .map_err(|_| ApiError::Body { why: "must be a list of \"ip:port\" strings".into() })?;
+    let texts = texts.map_err(|_| ApiError::Body {
+        why: message!("connections_body", "must be a list of \"ip:port\" strings"),
+    })?;
     let addresses = texts.iter().map(|text| params::connection("connectId", text));
     let addresses = addresses.collect::<Result<Vec<_>, _>>()?;
     let addresses = params::bounded("connectId", addresses)?;
@@ -372,7 +382,7 @@ pub async fn data_info_ids_by_count(
 ) -> Result<HttpResponse, ApiError> {
     let kinds = RegistrationKinds::parse(&call.capture)?;
     let permit = node.large_response_permit().ok_or_else(|| ApiError::Unavailable {
-        why: "another large response is in progress; retry".into(),
+        why: message!("large_response_busy", "another large response is in progress; retry"),
     })?;
     let mut tally = RegistrationCounts::default();
     tally.count(&**node, kinds).await?;
@@ -451,7 +461,11 @@ impl RegistrationCounts {
     fn into_sorted(self) -> Result<Vec<(DataInfoId, u64)>, ApiError> {
         if self.has_overflowed {
             let limit = limits::HTTP_SORTED_IDS_MAX;
-            let why = format!("more than {limit} ids are in use, which is too many to sort");
+            let why = message!(
+                "too_many_ids",
+                "more than {limit} ids are in use, which is too many to sort",
+                limit
+            );
             return Err(ApiError::Unavailable { why });
         }
         let mut counts: Vec<_> = self.counts.into_iter().collect();

@@ -14,6 +14,8 @@ use rollcall_core::query::{
 use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
@@ -47,9 +49,13 @@ impl Reach {
     }
 }
 
-fn no_response(other: &NodeRecord) -> String {
+fn no_response(other: &NodeRecord) -> Message {
     let other = label(other);
-    format!("node {other} did not respond, or runs a version without this request")
+    message!(
+        "node_unanswered_or_old",
+        "node {other} did not respond, or runs a version without this request",
+        other
+    )
 }
 
 /// Runs a command on the session nodes of this zone, and returns the number of affected
@@ -57,7 +63,7 @@ fn no_response(other: &NodeRecord) -> String {
 pub(super) async fn execute_in_zone(
     node: &dyn AdminNode,
     command: AdminCommand,
-) -> Result<Result<u64, String>, ApiError> {
+) -> Result<Result<u64, Message>, ApiError> {
     let mut affected = node.execute(command.clone()).await?;
     let mut failures = Vec::new();
     for (other, count) in ask_all(node, Reach::Zone.of(node), Execute(command)).await {
@@ -68,7 +74,7 @@ pub(super) async fn execute_in_zone(
     }
     Ok(match failures.join("; ") {
         why if why.is_empty() => Ok(affected),
-        why => Err(format!("{why}; the other nodes applied the change")),
+        why => Err(message!("others_applied", "{why}; the other nodes applied the change", why)),
     })
 }
 
@@ -111,7 +117,7 @@ pub async fn check_version(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     let text = call.params.required("version")?;
     let wanted: i64 = text.parse().map_err(|_| ApiError::Parameter {
         name: "version",
-        why: format!("must be an integer, not {text:?}"),
+        why: message!("parameter_integer", "must be an integer, not {text:?}", text),
     })?;
     let deadline = node.monotonic() + limits::CHECK_VERSION_WAIT;
     let mut lagging = lagging_nodes(node, wanted).await?;
@@ -133,7 +139,7 @@ async fn lagging_nodes(node: &dyn AdminNode, wanted: i64) -> Result<Vec<String>,
     let others = others.iter().filter_map(|(other, version)| match version {
         Ok(version) if *version >= wanted => None,
         Ok(version) => Some(format!("node {} has version {version}", label(other))),
-        Err(_) => Some(no_response(other)),
+        Err(_) => Some(no_response(other).into()),
     });
     Ok(own.into_iter().chain(others).collect())
 }
@@ -207,7 +213,10 @@ fn add(
     }
     // The other half is for the JSON syntax.
     if *bytes > limits::HTTP_DIGEST_BYTES_MAX / 2 {
-        let why = "these clients have too many services; ask for fewer addresses".to_owned();
+        let why = message!(
+            "clients_too_many_services",
+            "these clients have too many services; ask for fewer addresses"
+        );
         return Err(QueryError { core: None, why });
     }
     Ok(())

@@ -5,6 +5,8 @@ use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::address_lists::AddressList;
 use rollcall_meta_core::{MetaCommand, Switch};
+use rollcall_protocol::message;
+use rollcall_protocol::message::ToMessage;
 use serde_json::{Map, json};
 
 use super::{ApiCall, address_lists, meta};
@@ -51,7 +53,7 @@ pub async fn set(
     for &switch in switches {
         let command = MetaCommand::SetSwitch { switch, on, version: meta::clock_version(node) };
         if let Err(refusal) = split_refusal(node.propose(command).await)? {
-            return Ok(reply::refused(&refusal.to_string()));
+            return Ok(reply::refused(refusal.to_message()));
         }
     }
     if !switches.contains(&Switch::StopPush) {
@@ -68,7 +70,7 @@ pub async fn gray_open(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespo
     let text = std::str::from_utf8(&call.request.body);
     let ips = match text {
         Ok(text) if text.trim_start().starts_with('{') => AddressList::parse(text),
-        _ => Err("must be {\"ips\":[…]}".to_owned()),
+        _ => Err(message!("addresses_body", "must be {\"ips\":[…]}")),
     };
     let ips = ips.map_err(|why| ApiError::Body { why })?;
     let replace = |stored: &mut Vec<_>| stored.clone_from(&ips);

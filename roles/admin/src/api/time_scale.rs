@@ -4,6 +4,7 @@ use rollcall_base::admin_api::settings::TimeScaleSetting;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::time_scale;
+use rollcall_protocol::message;
 use rollcall_protocol::nacos::ref_time::TimeScale;
 
 use super::ApiCall;
@@ -20,7 +21,7 @@ pub async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, A
     let scale = call.params.required("scale")?.parse::<TimeScale>();
     let scale = scale.map_err(|()| ApiError::Parameter {
         name: "scale",
-        why: "must be milliseconds or legacy".to_owned(),
+        why: message!("parameter_time_scale", "must be milliseconds or legacy"),
     })?;
     let changed = settings::change(node, |state| Ok(Ok(Some(time_scale::command(state, scale)))));
     changed.await?.map_err(|why| ApiError::Invalid { why })?;

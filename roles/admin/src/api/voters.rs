@@ -11,6 +11,8 @@ use rollcall_base::admin_api::cluster::Recovery;
 use rollcall_base::http::params::{Params, json_body};
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::NodeId;
 use serde_json::json;
 
@@ -41,12 +43,12 @@ pub async fn change(
     if let Some(old) = call.params.value("replacing").filter(|_| runs_meta)
         && let Err(why) = check_replacement(node, find(old, true)?, target).await
     {
-        return Ok(reply::refused(&why));
+        return Ok(reply::refused(why));
     }
     Ok(respond(node.change_meta(target, runs_meta).await))
 }
 
-async fn check_replacement(node: &dyn AdminNode, old: NodeId, new: NodeId) -> Result<(), String> {
+async fn check_replacement(node: &dyn AdminNode, old: NodeId, new: NodeId) -> Result<(), Message> {
     let candidates = change::candidates(node).await?;
     let mut wanted = voters_among(&candidates);
     wanted.insert(new);
@@ -82,7 +84,7 @@ pub async fn recover(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
             };
             reply::json(&ChangeResponse::confirmed(Some(recovery), Vec::new()))
         }
-        Err(why) => reply::refused(&why),
+        Err(why) => reply::refused(why),
     }
 }
 
@@ -137,9 +139,10 @@ pub async fn reset_peers(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
     let own = endpoint.identity().advertised.links;
     let is_own = |text: &str| text == &*own || text.trim_matches(['[', ']']) == host_of(&own);
     if !matches!(&requested[..], [only] if is_own(only)) {
-        return Ok(reply::refused(&format!(
-            "resetPeer continues from one meta node, so ipAddressList must be only {own}; \
-             other meta nodes join when they start with empty data directories"
+        return Ok(reply::refused(message!(
+            "reset_peer_list",
+            "resetPeer continues from one meta node, so ipAddressList must be only {own}; other meta nodes join when they start with empty data directories",
+            own
         )));
     }
     Ok(respond(node.recover().await.map(drop)))
@@ -154,34 +157,42 @@ pub async fn remove_peers(
     let named = if body.is_empty() { json!({}) } else { json_body(call.headers(), body)? };
     let named = serde_json::from_value::<BTreeMap<String, String>>(named);
     let named = named.map_err(|error| ApiError::Body {
-        why: format!("must be {{\"ip\":\"dataCenter\"}}: {error}"),
+        why: message!("peer_map_body", "must be {\"ip\":\"dataCenter\"}: {error}", error),
     })?;
     if named.is_empty() {
-        return Ok(reply::refused("Input node map is empty!"));
+        return Ok(reply::refused(Message::verbatim("Input node map is empty!")));
     }
     // The first sentence is the exact text of SOFARegistry, including the typo.
     let count = named.len();
     let explain = |why| format!("Nod remove all peer node,there are {count} exception! {why}");
-    Ok(respond(remove_voters(node, &named).await.map_err(explain)))
+    Ok(respond(remove_voters(node, &named).await.map_err(|why| explain(why).into_message())))
 }
 
 async fn remove_voters(
     node: &Rc<dyn AdminNode>,
     named: &BTreeMap<String, String>,
-) -> Result<(), String> {
+) -> Result<(), Message> {
     let own = node.facts().data_center;
     if let Some(other) = named.values().find(|center| **center != own) {
-        return Err(format!("this data center is {own:?}, not {other:?}"));
+        return Err(message!(
+            "peer_other_center",
+            "this data center is {own:?}, not {other:?}",
+            own,
+            other
+        ));
     }
     if node.cluster().is_none() {
-        return Err("this node is not part of a cluster".to_owned());
+        return Err(message!("standalone", "this node is not part of a cluster"));
     }
     let mut voters = change::candidates(&**node).await?;
     voters.retain(|it| it.is_voter);
     let mut wanted = voters_among(&voters);
     for address in named.keys() {
         let voter = plan::resolve(&voters, address);
-        wanted.remove(&voter.map_err(|why| format!("among the meta nodes, {why}"))?);
+        wanted.remove(
+            &voter
+                .map_err(|why| message!("among_meta_nodes", "among the meta nodes, {why}", why))?,
+        );
     }
     change::apply(node, &voters, wanted).await
 }
@@ -196,7 +207,9 @@ fn requested_addresses(call: &ApiCall) -> Result<Result<Vec<String>, HttpRespons
     let addresses: Vec<_> =
         addresses.filter(|address| !address.is_empty()).map(str::to_owned).collect();
     Ok(if addresses.is_empty() {
-        Err(reply::refused(&format!("Empty ipAddressList from input: {}", given.unwrap_or("null"))))
+        Err(reply::refused(
+            format!("Empty ipAddressList from input: {}", given.unwrap_or("null")).into_message(),
+        ))
     } else {
         Ok(addresses)
     })
@@ -205,13 +218,16 @@ fn requested_addresses(call: &ApiCall) -> Result<Result<Vec<String>, HttpRespons
 fn standalone_response(requested: &[String]) -> HttpResponse {
     match requested {
         [_] => reply::success(),
-        _ => reply::refused("this node is not part of a cluster; start all nodes with --meta"),
+        _ => reply::refused(message!(
+            "needs_cluster",
+            "this node is not part of a cluster; start all nodes with --meta"
+        )),
     }
 }
 
-fn respond(outcome: Result<(), String>) -> HttpResponse {
+fn respond(outcome: Result<(), Message>) -> HttpResponse {
     match outcome {
         Ok(()) => reply::success(),
-        Err(why) => reply::refused(&why),
+        Err(why) => reply::refused(why),
     }
 }

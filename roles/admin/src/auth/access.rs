@@ -17,6 +17,7 @@ use rollcall_io::tls::PeerCertificate;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::closed::is_closed;
 use rollcall_meta_core::auth::{AccessKey, AdminRole, EffectiveKey, PasswordClaim, Rights};
+use rollcall_protocol::message;
 use rollcall_protocol::nacos::credentials::is_issued_token;
 
 use super::login;
@@ -333,7 +334,10 @@ fn grant(
         CredentialCheck::Valid(grant) => return Ok(grant),
         CredentialCheck::Invalid => {
             return Err(ApiError::Unauthorized {
-                why: "invalid bearer token: send the admin token, or an access key as NAME:SECRET",
+                why: message!(
+                    "invalid_token",
+                    "invalid bearer token: send the admin token, or an access key as NAME:SECRET"
+                ),
             });
         }
         CredentialCheck::Throttled(wait) => return Err(ApiError::TooManyAttempts { wait }),
@@ -341,14 +345,20 @@ fn grant(
     }
     if is_from_browser(headers) {
         return Err(ApiError::Forbidden {
-            why: "browser requests need a bearer token for this operation",
+            why: message!(
+                "browser_needs_token",
+                "browser requests need a bearer token for this operation"
+            ),
         });
     }
     if !policy.may_administer(headers, peer, meta_state) {
         // The caller would be trusted if the registry had no keys.
         if policy.is_trusted(headers, peer) {
             return Err(ApiError::Unauthorized {
-                why: "loopback alone gives no rights: send an access key or the token in local.token of the data directory (run commands with sudo), or set [admin] trust_loopback = true",
+                why: message!(
+                    "loopback_without_rights",
+                    "loopback alone gives no rights: send an access key or the token in local.token of the data directory (run commands with sudo), or set [admin] trust_loopback = true"
+                ),
             });
         }
         return Err(missing_credentials(policy, policy.is_local(headers, peer)));
@@ -360,16 +370,25 @@ fn grant(
 fn missing_credentials(policy: &AccessPolicy, is_local: bool) -> ApiError {
     match (&policy.token, is_local) {
         (Some(_), true) => ApiError::Unauthorized {
-            why: "authentication required: send a bearer token; local requests need one too unless [admin] trust_loopback = true",
+            why: message!(
+                "needs_token_locally",
+                "authentication required: send a bearer token; local requests need one too unless [admin] trust_loopback = true"
+            ),
         },
-        (Some(_), false) => {
-            ApiError::Unauthorized { why: "authentication required: send a bearer token" }
-        }
+        (Some(_), false) => ApiError::Unauthorized {
+            why: message!("needs_token", "authentication required: send a bearer token"),
+        },
         (None, true) => ApiError::Forbidden {
-            why: "local admin requests are disabled: set [admin] token or [admin] trust_loopback = true on the node",
+            why: message!(
+                "local_admin_disabled",
+                "local admin requests are disabled: set [admin] token or [admin] trust_loopback = true on the node"
+            ),
         },
         (None, false) => ApiError::Forbidden {
-            why: "remote admin requests need credentials: set [admin] token on the node, or use an operator certificate or an access key created with --may",
+            why: message!(
+                "remote_needs_credentials",
+                "remote admin requests need credentials: set [admin] token on the node, or use an operator certificate or an access key created with --may"
+            ),
         },
     }
 }
@@ -378,13 +397,22 @@ fn missing_credentials(policy: &AccessPolicy, is_local: bool) -> ApiError {
 pub(crate) fn permission_denied(needs: AdminRole) -> ApiError {
     let why = match needs {
         AdminRole::Nothing | AdminRole::Read => {
-            "permission denied: this request needs the read permission (`rollcall access add-key NAME --may read`)"
+            message!(
+                "needs_read",
+                "permission denied: this request needs the read permission (`rollcall access add-key NAME --may read`)"
+            )
         }
         AdminRole::Operate => {
-            "permission denied: this request needs the operate permission (`rollcall access add-key NAME --may operate`)"
+            message!(
+                "needs_operate",
+                "permission denied: this request needs the operate permission (`rollcall access add-key NAME --may operate`)"
+            )
         }
         AdminRole::Administer => {
-            "permission denied: this request needs the administer permission (`rollcall access add-key NAME --may administer`)"
+            message!(
+                "needs_administer",
+                "permission denied: this request needs the administer permission (`rollcall access add-key NAME --may administer`)"
+            )
         }
     };
     ApiError::Forbidden { why }

@@ -17,6 +17,7 @@ use rollcall_core::access::Protocol;
 use rollcall_core::limits;
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
 use rollcall_io::log_limit::LogLimiter;
+use rollcall_protocol::message::ToMessage;
 use serde_json::Value;
 
 use super::access::AdminGrant;
@@ -33,7 +34,7 @@ const REFUSAL_LOG_PERIOD: Duration = Duration::from_secs(60);
 /// Logs rejected requests.
 #[derive(Default)]
 pub struct AuditLog {
-    refusals: RefCell<BTreeMap<&'static str, LogLimiter>>,
+    refusals: RefCell<BTreeMap<String, LogLimiter>>,
 }
 
 impl AuditLog {
@@ -57,13 +58,13 @@ impl AuditLog {
         };
         let mut refusals = self.refusals.borrow_mut();
         let limiter = refusals
-            .entry(why)
+            .entry(why.key().unwrap_or_default().to_owned())
             .or_insert_with(|| LogLimiter::new(REFUSAL_LOG_LINES, REFUSAL_LOG_PERIOD));
         let (user, object) = (user().unwrap_or_default(), object_of(head));
         let line = line(Event::Refusal, &user, peer, path, &object, Outcome::Refused);
         if let Some(suppressed) = limiter.allow() {
             let params = truncated(format_params(&Params::from_query(head.uri.query())));
-            audit!(warn, line, role = role.as_str(), %method, path, asked = params, %peer, status, why, unsaid = suppressed, "HTTP request refused");
+            audit!(warn, line, role = role.as_str(), %method, path, asked = params, %peer, status, why = why.as_str(), unsaid = suppressed, "HTTP request refused");
         } else if !user.is_empty() {
             // One caller must not hide the refusals of another.
             line.log_once(&object);
@@ -179,7 +180,7 @@ impl AuditEntry {
         }
         let result = match outcome {
             Ok(response) => response.extensions().get::<ChangeResult>().cloned(),
-            Err(error) => Some(ChangeResult::Refused(error.to_string())),
+            Err(error) => Some(ChangeResult::Refused(error.to_message())),
         };
         let warnings = outcome.as_ref().ok().and_then(|it| it.extensions().get::<ChangeWarnings>());
         let warnings = warnings.map(|it| it.0.clone()).unwrap_or_default();
@@ -198,6 +199,7 @@ impl AuditEntry {
         let role = role.as_str();
         let met = match result {
             Some(ChangeResult::Refused(why)) => {
+                let why = redact(&why);
                 audit!(warn, self.line(Outcome::Refused), role, path, asked = params, %peer, right = %grant, applied = false, why, "admin change");
                 return remember(record);
             }

@@ -9,10 +9,13 @@ use hyper::{Method, Version};
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::ApiError;
 use rollcall_io::http::RequestHead;
+use rollcall_protocol::message;
 
 const CROSS_ORIGIN: ApiError = ApiError::Forbidden {
-    why: "cross-origin form rejected: the Origin header does not match the Host header; submit the form from the console, \
-          and behind a proxy add the proxy's name to [admin] host_names or pass on the browser's Host header with its port",
+    why: message!(
+        "origin_differs",
+        "cross-origin form rejected: the Origin header does not match the Host header; submit the form from the console, and behind a proxy add the proxy's name to [admin] host_names or pass on the browser's Host header with its port"
+    ),
 };
 
 /// The accepted origin of a request.

@@ -6,6 +6,7 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::access::Principal;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{AccessKey, Permission, Rights};
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::DataInfoId;
 
 use crate::node::AdminNode;
@@ -13,11 +14,17 @@ use crate::peer_query::ServiceScope;
 
 /// The refusal to show the addresses of a service. It does not depend on whether the service exists.
 pub(crate) const SUBSCRIBE_DENIED: ApiError = ApiError::Forbidden {
-    why: "permission denied: the instances, subscribers and history of a service need a key or role whose --subscribe matches it, or the read permission (`--may read`); check the namespace",
+    why: message!(
+        "needs_subscribe",
+        "permission denied: the instances, subscribers and history of a service need a key or role whose --subscribe matches it, or the read permission (`--may read`); check the namespace"
+    ),
 };
 /// The refusal to change an instance.
 pub(crate) const PUBLISH_DENIED: ApiError = ApiError::Forbidden {
-    why: "permission denied: changing an instance needs a key or role whose --publish matches its service, or the operate permission (`--may operate`); check the namespace",
+    why: message!(
+        "needs_publish",
+        "permission denied: changing an instance needs a key or role whose --publish matches its service, or the operate permission (`--may operate`); check the namespace"
+    ),
 };
 
 /// The holder of a key.

@@ -3,6 +3,7 @@
 use rollcall_base::http::reply::ApiError;
 use rollcall_io::http::Urgency;
 use rollcall_meta_core::auth::{AdminRole, Permission};
+use rollcall_protocol::message;
 
 use super::member::{Member, PUBLISH_DENIED, SUBSCRIBE_DENIED};
 use crate::config_store::READ_DENIED;
@@ -65,10 +66,16 @@ impl MemberRule {
         match self {
             Self::RoleOnly | Self::AnyKey => None,
             Self::AnyPermission => Some(ApiError::Forbidden {
-                why: "permission denied: this key has no permission and no admin role; ask an administrator for one",
+                why: message!(
+                    "needs_any_permission",
+                    "permission denied: this key has no permission and no admin role; ask an administrator for one"
+                ),
             }),
             Self::Services => Some(ApiError::Forbidden {
-                why: "permission denied: this request needs the read permission (`--may read`), or a key with --publish or --subscribe",
+                why: message!(
+                    "needs_services",
+                    "permission denied: this request needs the read permission (`--may read`), or a key with --publish or --subscribe"
+                ),
             }),
             Self::Subscribers => Some(SUBSCRIBE_DENIED),
             Self::Publishers => Some(PUBLISH_DENIED),

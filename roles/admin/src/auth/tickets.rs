@@ -26,6 +26,7 @@ use rollcall_io::http::RequestHead;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::AccessKey;
 use rollcall_meta_core::cluster_settings::sign_outs::SignOuts;
+use rollcall_protocol::message;
 
 use super::access::VerifiedSecret;
 use super::form_origin::FormOrigin;
@@ -278,7 +279,10 @@ pub fn check_form(head: &RequestHead, access: &AccessPolicy) -> Result<(), ApiEr
         Ok(())
     } else {
         Err(ApiError::Forbidden {
-            why: "cross-origin form rejected: you have not signed in at this port of this host; open /console/sign-in here and sign in",
+            why: message!(
+                "origin_not_signed_in",
+                "cross-origin form rejected: you have not signed in at this port of this host; open /console/sign-in here and sign in"
+            ),
         })
     }
 }

@@ -11,6 +11,7 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_io::http::{RequestHead, ViaProxy};
 use rollcall_meta_core::auth::ANONYMOUS;
+use rollcall_protocol::message;
 
 use super::form_origin::FormOrigin;
 use super::login::current_credential;
@@ -18,13 +19,22 @@ use super::tickets::{Account, SignIn, is_ticket_path, with_bearer};
 use crate::node::AdminNode;
 
 const REPEATED: ApiError = ApiError::Forbidden {
-    why: "the header with the user's name is repeated: the proxy must replace the header that a client sends",
+    why: message!(
+        "proxy_header_repeated",
+        "the header with the user's name is repeated: the proxy must replace the header that a client sends"
+    ),
 };
 const UNKNOWN_USER: ApiError = ApiError::Forbidden {
-    why: "the proxy has signed you in under a name that is not a user of this registry; ask an administrator to create the user",
+    why: message!(
+        "proxy_user_unknown",
+        "the proxy has signed you in under a name that is not a user of this registry; ask an administrator to create the user"
+    ),
 };
 const HIDDEN_ORIGIN: ApiError = ApiError::Forbidden {
-    why: "cross-origin form rejected: a proxy that names the user must pass on the browser's Host header with its port",
+    why: message!(
+        "origin_of_proxy",
+        "cross-origin form rejected: a proxy that names the user must pass on the browser's Host header with its port"
+    ),
 };
 
 /// The name of the header, if a trusted proxy has sent it with a request for the console.

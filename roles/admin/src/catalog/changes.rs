@@ -103,7 +103,7 @@ async fn commit(
         Ok(decided) => decided.map(|_| None)?,
         Err(error) => Some(error.to_refusal(RefusalKind::Unavailable)),
     };
-    let why = failure.as_ref().map(|it| it.message.as_str());
+    let why = failure.as_ref().map(|it| &it.message);
     audit_change(action, params, &context.author(), Some(caller), why);
     failure.map_or(Ok(()), |it| Err(it.into()))
 }

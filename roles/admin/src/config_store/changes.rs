@@ -4,6 +4,7 @@ use rollcall_base::admin_api::config_store::HistoryPosition;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::{VersionQuery, VersionSummary};
+use rollcall_protocol::message;
 
 use super::ScopedConfigs;
 use super::search::ConfigSearch;
@@ -26,7 +27,10 @@ pub async fn after(
 ) -> Result<NextChanges, ApiError> {
     let node = &*configs.node;
     if node.cluster().is_some_and(|it| it.leader.is_none() || !it.is_up_to_date) {
-        let why = "this node is cut off from its cluster, and may lack recent changes".to_owned();
+        let why = message!(
+            "node_cut_off",
+            "this node is cut off from its cluster, and may lack recent changes"
+        );
         return Err(ApiError::Unavailable { why });
     }
     let (history, last_id) = node.configs().cursor().map_or((0, 0), |it| (it.history, it.last_id));

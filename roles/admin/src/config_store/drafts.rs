@@ -6,27 +6,38 @@ pub mod side_effects;
 use std::sync::Arc;
 
 use rollcall_base::http::reply::ApiError;
+use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::ANONYMOUS;
+use rollcall_meta_core::cluster_settings::draft_ends::DraftEnd;
 use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigPart, Draft, DraftChange,
     GrayRule, Review,
 };
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 
 use super::{ConfigEdit, ConfigEditor, find, invalid, record};
 use crate::operations::settings;
 
 pub use listed::ListedDraft;
 
-/// How the error for a draft that does not exist begins.
-pub const NO_SUCH_DRAFT: &str = "no draft";
 const UNNAMED: ApiError = ApiError::Forbidden {
-    why: "drafts record their author and their reviewer, so they need a user, an access key or the admin token",
+    why: message!(
+        "draft_needs_identity",
+        "drafts record their author and their reviewer, so they need a user, an access key or the admin token"
+    ),
 };
 const AMBIGUOUS: ApiError = ApiError::Forbidden {
-    why: "a user named `admin token` cannot use drafts, because those of the admin token have that author",
+    why: message!(
+        "draft_author_ambiguous",
+        "a user named `admin token` cannot use drafts, because those of the admin token have that author"
+    ),
 };
 const REVIEW_DENIED: ApiError = ApiError::Forbidden {
-    why: "reviewing a draft needs the admin token, the role administer, or a key whose --read-config and --write-config match the entry",
+    why: message!(
+        "draft_needs_reviewer",
+        "reviewing a draft needs the admin token, the role administer, or a key whose --read-config and --write-config match the entry"
+    ),
 };
 
 /// A reviewer's decision about one revision of a draft.
@@ -38,11 +49,13 @@ pub struct Verdict<'a> {
 }
 
 /// A warning if an approval would undo a change of the ordinary content.
-pub fn outdated_warning(draft: &ConfigEntry, ordinary: Option<&ConfigEntry>) -> Option<String> {
-    let change = if ordinary.is_some() { "changed" } else { "been deleted" };
+pub fn outdated_warning(draft: &ConfigEntry, ordinary: Option<&ConfigEntry>) -> Option<Message> {
+    let change = super::gray::change_of(ordinary);
     draft.is_outdated(ordinary)?.then(|| {
-        format!(
-            "the entry has {change} since its author began the draft, and an approval undoes that"
+        message!(
+            "draft_outdated",
+            "the entry has {change} since its author began the draft, and an approval undoes that",
+            change
         )
     })
 }
@@ -77,9 +90,10 @@ impl ConfigEditor<'_> {
         self.check_condition(key, &edit.expected)?;
         let author = self.user()?;
         if edit.gray.is_some() {
-            return Err(invalid(
-                "a draft selects no clients; its reviewer can start a gray release".to_owned(),
-            ));
+            return Err(invalid(message!(
+                "draft_selects_no_clients",
+                "a draft selects no clients; its reviewer can start a gray release"
+            )));
         }
         record::check_base(edit.origin.as_deref().unwrap_or_default()).map_err(invalid)?;
         settings::require_current(self.node).await?;
@@ -101,12 +115,16 @@ impl ConfigEditor<'_> {
             previous.as_deref().filter(|it| it.md5() != current).and_then(ConfigEntry::draft);
         let base = edit.origin.as_deref().or(kept.map(Draft::base)).unwrap_or(current);
         let draft = entry.into_draft(author, note.trim(), base);
-        let draft = Arc::new(draft.map_err(|it| invalid(it.to_string()))?);
+        let draft = Arc::new(draft.map_err(|it| invalid(it.to_message()))?);
         let expected = match edit.expected {
             ConfigCondition::Any => ConfigCondition::still(previous.as_deref()),
             given => given,
         };
-        let conflict = format!("your draft for {key} was created, edited or reviewed meanwhile");
+        let conflict = message!(
+            "draft_own_changed",
+            "your draft for {key} was created, edited or reviewed meanwhile",
+            key
+        );
         let put = ConfigCommand::Put { entry: Arc::clone(&draft), expected };
         self.commit(self.write(put), &conflict).await?;
         self.configs.listed_draft(&draft).ok_or(REVIEW_DENIED)
@@ -130,12 +148,18 @@ impl ConfigEditor<'_> {
             }
         };
         if is_changed {
-            return Err(invalid(format!(
-                "{key} exists, so a draft can change only its content, and not its type, application, description or search tags"
+            return Err(invalid(message!(
+                "draft_content_only",
+                "{key} exists, so a draft can change only its content, and not its type, application, description or search tags",
+                key
             )));
         }
         if may_read && ordinary.content() == proposed.content() {
-            return Err(invalid(format!("{key} already has this content")));
+            return Err(invalid(message!(
+                "draft_without_change",
+                "{key} already has this content",
+                key
+            )));
         }
         Ok(())
     }
@@ -149,15 +173,15 @@ impl ConfigEditor<'_> {
         verdict: &Verdict<'_>,
         replaced: Option<&str>,
         rule: Option<GrayRule>,
-    ) -> Result<Vec<String>, ApiError> {
+    ) -> Result<Vec<Message>, ApiError> {
         let (draft, review) = self.begin_review(verdict).await?;
         let (key, ordinary) = (verdict.key, find(self.node, verdict.key).ok());
         let current = ordinary.as_deref().map_or("", ConfigEntry::md5);
         let why = match replaced {
             Some(seen) => (!seen.eq_ignore_ascii_case(current))
-                .then(|| format!("{key} has changed since the review; review the draft again")),
+                .then(|| message!("draft_entry_changed", "{key} has changed since the review; review the draft again", key)),
             None => outdated_warning(&draft, ordinary.as_deref()).map(|why| {
-                format!("{why}; compare them with `rollcall config draft show`, and pass --replaces-md5 (replacesMd5 over HTTP)")
+                message!("draft_needs_comparison", "{why}; compare them with `rollcall config draft show`, and pass --replaces-md5 (replacesMd5 over HTTP)", why)
             }),
         };
         why.map_or(Ok(()), |why| Err(ApiError::Conflict { why }))?;
@@ -206,12 +230,14 @@ impl ConfigEditor<'_> {
         if !self.configs.may_review(key) {
             return Err(REVIEW_DENIED);
         } else if self.user()? == author {
-            let why =
-                "authors cannot review their own drafts; ask another user who may write the entry";
+            let why = message!(
+                "draft_own_review",
+                "authors cannot review their own drafts; ask another user who may write the entry"
+            );
             return Err(ApiError::Forbidden { why });
         }
         let comment = comment.trim();
-        ConfigPart::Comment.check(comment.len()).map_err(|it| invalid(it.to_string()))?;
+        ConfigPart::Comment.check(comment.len()).map_err(|it| invalid(it.to_message()))?;
         settings::require_current(self.node).await?;
         let entry = self.configs.stored_draft(key, author)?;
         let why = match entry.draft().map(|it| (it.rejection(), it.revision())) {
@@ -222,10 +248,19 @@ impl ConfigEditor<'_> {
                 ));
             }
             Some((Some(review), _)) => {
-                format!("{} has rejected the draft of {author} for {key}", review.reviewer)
+                message!(
+                    "draft_was_rejected",
+                    "{reviewer} has rejected the draft of {author} for {key}",
+                    reviewer = review.reviewer,
+                    author,
+                    key
+                )
             }
-            _ => format!(
-                "the draft of {author} for {key} has changed since the review; review it again"
+            _ => message!(
+                "draft_changed",
+                "the draft of {author} for {key} has changed since the review; review it again",
+                author,
+                key
             ),
         };
         Err(ApiError::Conflict { why })
@@ -238,16 +273,32 @@ impl ConfigEditor<'_> {
         expected: ConfigCondition,
         change: DraftChange,
     ) -> Result<(), ApiError> {
-        let conflict = format!(
-            "someone else was first: the draft of {author} was edited, reviewed or withdrawn, or {key} has changed"
+        let conflict = message!(
+            "draft_race",
+            "someone else was first: the draft of {author} was edited, reviewed or withdrawn, or {key} has changed",
+            author,
+            key
         );
+        let is_approved = matches!(change, DraftChange::Approve { .. });
+        let is_end = is_approved || change == DraftChange::Withdraw;
         let change = Box::new(change);
         let command =
             ConfigCommand::Draft { key: key.clone(), author: author.into(), expected, change };
-        match self.commit(self.write(command), &conflict).await? {
-            0 => Err(no_such_draft(key, author)),
-            _ => Ok(()),
+        if self.commit(self.write(command), &conflict).await? == 0 {
+            return Err(no_such_draft(key, author));
         }
+        if is_end {
+            self.record_draft_end(key, author, is_approved).await;
+        }
+        Ok(())
+    }
+
+    /// The draft has ended, whether or not its author learns of it.
+    pub(super) async fn record_draft_end(&self, key: &ConfigKey, author: &str, is_approved: bool) {
+        let (by, at_ms) = (self.author.name.clone(), self.node.wall_ms());
+        let end = DraftEnd { key: key.clone(), author: author.into(), is_approved, by, at_ms };
+        let _ =
+            settings::change(self.node, |state: &MetaState| Ok(Ok(Some(end.command(state))))).await;
     }
 
     fn user(&self) -> Result<&str, ApiError> {
@@ -259,7 +310,11 @@ impl ConfigEditor<'_> {
 }
 
 fn no_such_draft(key: &ConfigKey, author: &str) -> ApiError {
-    let why =
-        format!("{NO_SUCH_DRAFT} of {author} for {key}; it may have been approved or withdrawn");
+    let why = message!(
+        "no_draft",
+        "no draft of {author} for {key}; it may have been approved or withdrawn",
+        author,
+        key
+    );
     ApiError::NoSuchItem { why }
 }

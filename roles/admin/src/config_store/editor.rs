@@ -11,16 +11,21 @@ use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
     ConfigWrite, DraftChange, GrayRule, KeptAttributes,
 };
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::record::{ConfigRecord, is_encrypted_name};
 use super::{
-    CHANGED, ConfigNode, ScopedConfigs, condition, find, find_version, invalid, no_such_entry,
+    ConfigNode, ScopedConfigs, condition, find, find_version, invalid, md5_conflict, no_such_entry,
 };
 use crate::node::split_refusal;
 use crate::operations::settings::may_be_stale;
 
-const HAS_MASK: &str = "the content has the mask of a secret, which was copied from the console; reveal the secret, and copy it again";
+const HAS_MASK: Message = message!(
+    "content_has_mask",
+    "the content has the mask of a secret, which was copied from the console; reveal the secret, and copy it again"
+);
 
 /// Changes entries in the name of one caller.
 pub struct ConfigEditor<'a> {
@@ -61,7 +66,7 @@ impl ConfigEdit {
     pub fn seal(&mut self, key: &ConfigKey, versions: &[&ConfigEntry]) -> Result<(), ApiError> {
         let has_mask = |text: &str| text.contains(secrets::MASK);
         if has_mask(&self.content) && !versions.iter().any(|it| has_mask(&aes::text_of(it))) {
-            return Err(invalid(HAS_MASK.to_owned()));
+            return Err(invalid(HAS_MASK));
         }
         if std::mem::take(&mut self.is_plain_text)
             && self.data_key.is_none()
@@ -131,13 +136,19 @@ impl ConfigEditor<'_> {
             data_key: edit.data_key.is_none(),
         };
         let conflict = match edit.expected {
-            ConfigCondition::Absent => "already exists",
-            _ if edit.seen.is_some() => "was changed or deleted by someone else",
-            _ => CHANGED,
+            ConfigCondition::Absent => {
+                message!("entry_exists", "config entry {entry} already exists", entry)
+            }
+            _ if edit.seen.is_some() => message!(
+                "entry_changed",
+                "config entry {entry} was changed or deleted by someone else",
+                entry
+            ),
+            _ => md5_conflict(&entry),
         };
         let put = ConfigCommand::Put { entry: Arc::new(entry.clone()), expected: edit.expected };
         let write = self.publication(put, kept, edit.origin.as_deref()).await;
-        let conflict = format!("config entry {entry} {conflict}");
+
         // A kept data key shows that the content is the stored one.
         let entry = match write.command.entries() {
             [written] if self.configs.may_read(key) => Arc::clone(written),
@@ -155,8 +166,15 @@ impl ConfigEditor<'_> {
         self.configs.check_write(key)?;
         let expected = condition(md5, false)?;
         self.check_condition(key, &expected)?;
-        let command = ConfigCommand::RemoveWithGray { key: key.clone(), expected };
-        match self.commit(self.write(command), &format!("config entry {key} {CHANGED}")).await? {
+        self.commit_removal(key, ConfigCommand::RemoveWithGray { key: key.clone(), expected }).await
+    }
+
+    pub(super) async fn commit_removal(
+        &self,
+        key: &ConfigKey,
+        command: ConfigCommand,
+    ) -> Result<(), ApiError> {
+        match self.commit(self.write(command), &md5_conflict(key)).await? {
             0 => Err(no_such_entry(key)),
             _ => Ok(()),
         }
@@ -167,7 +185,10 @@ impl ConfigEditor<'_> {
         key: &ConfigKey,
         expected: &ConfigCondition,
     ) -> Result<(), ApiError> {
-        let why = "a condition with an MD5 needs the permission to read the entry: the admin token, the role administer, or a key whose --read-config matches it";
+        let why = message!(
+            "needs_read_for_md5",
+            "a condition with an MD5 needs the permission to read the entry: the admin token, the role administer, or a key whose --read-config matches it"
+        );
         self.configs.may_expect(key, expected).then_some(()).ok_or(ApiError::Forbidden { why })
     }
 
@@ -226,7 +247,7 @@ impl ConfigEditor<'_> {
             match split_refusal(pending?.await)? {
                 Ok(outcome) => Ok(outcome.applied.changed_configs()),
                 Err(MetaRefusal::Config(refusal)) => Err(WriteError::Refused(refusal)),
-                Err(refusal) => Err(ApiError::Conflict { why: refusal.to_string() }.into()),
+                Err(refusal) => Err(ApiError::Conflict { why: refusal.to_message() }.into()),
             }
         }
     }
@@ -235,11 +256,11 @@ impl ConfigEditor<'_> {
     pub(super) async fn commit(
         &self,
         write: ConfigWrite,
-        conflict: &str,
+        conflict: &Message,
     ) -> Result<usize, ApiError> {
         self.queue(write).await.map_err(|error| match error {
             WriteError::Refused(ConfigRefusal::Conflict) => {
-                ApiError::Conflict { why: conflict.to_owned() }
+                ApiError::Conflict { why: conflict.clone() }
             }
             error => error.into(),
         })
@@ -255,9 +276,7 @@ impl From<ApiError> for WriteError {
 impl From<WriteError> for ApiError {
     fn from(error: WriteError) -> Self {
         match error {
-            WriteError::Refused(refusal) => {
-                Self::Conflict { why: MetaRefusal::Config(refusal).to_string() }
-            }
+            WriteError::Refused(refusal) => Self::Conflict { why: refusal.to_message() },
             WriteError::Failed(error) => error,
         }
     }
@@ -268,7 +287,7 @@ impl From<WriteError> for Refusal {
         match error {
             WriteError::Refused(refusal) => refusal.into(),
             WriteError::Failed(ApiError::Forbidden { why }) => Self::new(RefusalKind::Denied, why),
-            WriteError::Failed(error) => Self::new(RefusalKind::Unavailable, error.to_string()),
+            WriteError::Failed(error) => Self::new(RefusalKind::Unavailable, error),
         }
     }
 }

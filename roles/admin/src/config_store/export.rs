@@ -8,6 +8,8 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::ConfigEntry;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 use super::ScopedConfigs;
 use super::search::{ConfigSearch, pause};
@@ -67,19 +69,37 @@ pub struct ExportOmissions {
 }
 
 /// What an export of these entries lacks, and what Nacos would not import of it.
-pub fn warnings(entries: &[&ConfigEntry], omitted: &ExportOmissions) -> Vec<String> {
+pub fn warnings(entries: &[&ConfigEntry], omitted: &ExportOmissions) -> Vec<Message> {
     let encrypted = entries.iter().filter(|it| !it.data_key().is_empty()).count();
     let renamed = archive::renamed_count(entries.iter().map(|it| it.key()));
     let counts = [
-        (omitted.unreadable, "entries that are left out because you may not read them"),
+        (
+            omitted.unreadable,
+            message!("export_denied", "entries that are left out because you may not read them"),
+        ),
         (
             omitted.elsewhere,
-            "entries in other namespaces, which need their own export with --namespace",
+            message!(
+                "export_other_namespaces",
+                "entries in other namespaces, which need their own export with --namespace"
+            ),
         ),
-        (omitted.gray, "gray versions, which only a backup holds"),
-        (encrypted, "encrypted entries, whose data keys Nacos does not import"),
-        (renamed, "entries whose names are unsafe as file names, which only Rollcall imports"),
+        (omitted.gray, message!("export_grays", "gray versions, which only a backup holds")),
+        (
+            encrypted,
+            message!(
+                "export_encrypted",
+                "encrypted entries, whose data keys Nacos does not import"
+            ),
+        ),
+        (
+            renamed,
+            message!(
+                "export_unsafe_names",
+                "entries whose names are unsafe as file names, which only Rollcall imports"
+            ),
+        ),
     ];
     let found = counts.into_iter().filter(|(count, _)| *count > 0);
-    found.map(|(count, what)| format!("{what}: {count}")).collect()
+    found.map(|(count, what)| message!("counted", "{what}: {count}", what, count)).collect()
 }

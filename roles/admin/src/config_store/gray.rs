@@ -7,21 +7,20 @@ use rollcall_base::admin_api::config_store::{GrayStatus, GraySummary};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
-use rollcall_meta_core::config_store::address_list;
 use rollcall_meta_core::config_store::{
     BETA, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, GrayChange, GrayRule, PERCENTAGE,
-    Percent, VersionQuery, VersionSummary,
+    Percent, VersionQuery, VersionSummary, address_list,
 };
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::listeners::GrayListeners;
 use rollcall_protocol::model::names::Name;
 
 use super::{
-    CHANGED, ConfigEditor, ConfigNode, ScopedConfigs, condition, find, find_version, invalid, read,
+    ConfigEditor, ConfigNode, ScopedConfigs, condition, find, find_version, invalid, read,
 };
 use crate::operations::settings;
 
-/// How the error for a gray version that does not exist begins.
-pub const NO_SUCH_GRAY: &str = "no gray version";
 /// How long to wait after a change before counting listeners. The change ends the long polls that it
 /// affects, and their clients are not listeners until they have read it and poll again.
 pub const REPOLL_WAIT: Duration = Duration::from_millis(500);
@@ -59,7 +58,7 @@ pub async fn status_of(configs: &ScopedConfigs, key: &ConfigKey) -> Result<GrayS
     let found = configs.listeners(key).await?;
     let (counted, is_complete) = (&found.list.gray, found.unanswered.is_empty());
     let store = node.configs().clone();
-    let summary = |gray: &ConfigEntry, rule: &GrayRule, outdated: Option<String>| {
+    let summary = |gray: &ConfigEntry, rule: &GrayRule, outdated: Option<Message>| {
         let listeners = counted.counts.get(rule.name()).copied().unwrap_or_default();
         let unmatched = unmatched_warning(rule, listeners, counted).filter(|_| is_complete);
         GraySummary {
@@ -83,27 +82,26 @@ pub async fn status_of(configs: &ScopedConfigs, key: &ConfigKey) -> Result<GrayS
     })
 }
 
-fn unmatched_warning(rule: &GrayRule, listeners: usize, counted: &GrayListeners) -> Option<String> {
+fn unmatched_warning(
+    rule: &GrayRule,
+    listeners: usize,
+    counted: &GrayListeners,
+) -> Option<Message> {
     if let Some(tag) = rule.selected_tag() {
-        return (listeners == 0).then(|| format!(
-            "no listener gets the version for the tag {tag}: none has that tag, or the beta takes precedence"
-        ));
+        return (listeners == 0).then(|| message!("gray_tag_unused", "no listener gets the version for the tag {tag}: none has that tag, or the beta takes precedence", tag));
     }
     if let Some(percent) = rule.percent() {
-        return (listeners == 0).then(|| format!(
-            "no listener gets the version for {percent} of the clients: none is among them, or another gray version takes precedence"
-        ));
+        return (listeners == 0).then(|| message!("gray_percentage_unused", "no listener gets the version for {percent} of the clients: none is among them, or another gray version takes precedence", percent));
     }
     let addresses = rule.addresses().iter().map(ToString::to_string);
     let idle: Vec<_> = addresses.filter(|it| !counted.beta_addresses.contains(&**it)).collect();
     let named: Vec<_> = idle.iter().take(NAMED_ADDRESSES_MAX).map(|it| format!("{it:?}")).collect();
-    let more = match idle.len() - named.len() {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
-    let scope = if listeners == 0 { "the beta matches nobody: " } else { "" };
-    (listeners == 0 || !idle.is_empty())
-        .then(|| format!("{scope}no listener has the address {}{more}", named.join(", ")))
+    let addresses = and_more(named.join(", "), idle.len() - named.len());
+    let why = message!("gray_address_unused", "no listener has the address {addresses}", addresses);
+    match listeners {
+        0 => Some(message!("gray_beta_unused", "the beta matches nobody: {why}", why)),
+        _ => (!idle.is_empty()).then_some(why),
+    }
 }
 
 impl PromotionRisk {
@@ -138,15 +136,20 @@ impl PromotionRisk {
         if lacks_change { Self::Unknown } else { Self::Unlikely }
     }
 
-    fn warning(self, name: &str, ordinary: Option<&ConfigEntry>) -> Option<String> {
-        let change = if ordinary.is_some() { "changed" } else { "been deleted" };
+    fn warning(self, name: &str, ordinary: Option<&ConfigEntry>) -> Option<Message> {
+        let change = change_of(ordinary);
         match self {
             Self::Safe => None,
-            Self::Unlikely | Self::Unknown => Some(format!(
-                "the content that the gray version {name} is based on is unknown, so its promotion can undo a change of the ordinary content"
+            Self::Unlikely | Self::Unknown => Some(message!(
+                "gray_base_unknown",
+                "the content that the gray version {name} is based on is unknown, so its promotion can undo a change of the ordinary content",
+                name
             )),
-            Self::Outdated => Some(format!(
-                "the ordinary version has {change} since the gray version {name} was published, and a promotion replaces its content"
+            Self::Outdated => Some(message!(
+                "gray_outdated",
+                "the ordinary version has {change} since the gray version {name} was published, and a promotion replaces its content",
+                change,
+                name
             )),
         }
     }
@@ -157,7 +160,7 @@ pub async fn outdated_warning(
     configs: &ScopedConfigs,
     gray: &ConfigEntry,
     ordinary: Option<&ConfigEntry>,
-) -> Option<String> {
+) -> Option<Message> {
     PromotionRisk::of(&*configs.node, gray, ordinary).await.warning(gray.gray_name(), ordinary)
 }
 
@@ -166,7 +169,12 @@ pub fn name_in(params: &Params) -> Result<Option<Name>, ApiError> {
     let name = params.raw("gray").map(GrayRule::name_of).transpose();
     name.map_err(|error| ApiError::Parameter {
         name: "gray",
-        why: format!("must be beta, tag_TAG or {PERCENTAGE}: {error}"),
+        why: message!(
+            "parameter_gray_name",
+            "must be beta, tag_TAG or {percentage}: {error}",
+            percentage = PERCENTAGE,
+            error
+        ),
     })
 }
 
@@ -176,7 +184,12 @@ pub fn required_name_in(params: &Params) -> Result<Name, ApiError> {
 }
 
 pub(super) fn no_such_gray(key: &ConfigKey, name: &str) -> ApiError {
-    let why = format!("{NO_SUCH_GRAY} {name} of {key}; see `rollcall config gray status`");
+    let why = message!(
+        "no_gray",
+        "no gray version {name} of {key}; see `rollcall config gray status`",
+        name,
+        key
+    );
     ApiError::NoSuchItem { why }
 }
 
@@ -237,7 +250,7 @@ impl ConfigEditor<'_> {
         name: &str,
         md5: Option<&str>,
         replaces: Replaces,
-    ) -> Result<Vec<String>, ApiError> {
+    ) -> Result<Vec<Message>, ApiError> {
         self.configs.check_write(key)?;
         self.check_condition(key, &condition(md5, false)?)?;
         if let Replaces::Only(replaced) = &replaces {
@@ -250,7 +263,11 @@ impl ConfigEditor<'_> {
         let (replaced, doubt) = match (replaces, risk.warning(name, ordinary)) {
             (Replaces::Only(condition), _) => (condition, None),
             (Replaces::Unchanged, Some(why)) if risk != PromotionRisk::Unlikely => {
-                let why = format!("{why}; compare them, and pass --force (force=true over HTTP)");
+                let why = message!(
+                    "gray_needs_force",
+                    "{why}; compare them, and pass --force (force=true over HTTP)",
+                    why
+                );
                 return Err(ApiError::Conflict { why });
             }
             (Replaces::Unchanged, doubt) => {
@@ -270,9 +287,29 @@ impl ConfigEditor<'_> {
         md5: Option<&str>,
         change: GrayChange,
     ) -> Result<usize, ApiError> {
-        let conflict = format!("config entry {key} or its gray version {name} {CHANGED}");
+        let conflict = message!(
+            "gray_conflict",
+            "config entry {key} or its gray version {name} was changed or deleted: its content does not have the expected MD5",
+            key,
+            name
+        );
         let expected = condition(md5, false)?;
         let command = ConfigCommand::Gray { key: key.clone(), name: name.into(), expected, change };
         self.commit(self.write(command), &conflict).await
+    }
+}
+
+fn and_more(named: String, count: usize) -> Message {
+    match count {
+        0 => named.into_message(),
+        _ => message!("and_more", "{named} and {count} more", named, count),
+    }
+}
+
+/// What has happened to an ordinary version that is not as it was.
+pub(super) fn change_of(ordinary: Option<&ConfigEntry>) -> Message {
+    match ordinary {
+        Some(_) => message!("ordinary_changed", "changed"),
+        None => message!("ordinary_deleted", "been deleted"),
     }
 }

@@ -20,6 +20,8 @@ use rollcall_meta_core::config_store::{
     ConfigEntry, ConfigStore, KeptAttributes, memory_for_new_entries,
 };
 use rollcall_meta_core::namespaces::{self, UnusableId};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 
 use super::{ConfigEditor, ScopedConfigs, invalid};
@@ -77,7 +79,11 @@ impl CheckedImport {
         for entry in &entries {
             configs.check_write(entry.key())?;
             if !keys.insert(entry.id()) && consent != Consent::Nacos {
-                return Err(invalid(format!("config entry {entry} is repeated")));
+                return Err(invalid(message!(
+                    "import_repeated",
+                    "config entry {entry} is repeated",
+                    entry
+                )));
             }
         }
         let store = configs.node.configs().clone();
@@ -97,7 +103,7 @@ impl CheckedImport {
             return Err(ApiError::Conflict { why: conflict(editor.configs, entry) });
         }
         if let Some(why) = self.report.lack_of_room() {
-            let why = format!("the config store is full: {why}");
+            let why = message!("store_full", "the config store is full: {why}", why);
             return Err(ApiError::Conflict { why });
         }
         let is_written =
@@ -108,7 +114,13 @@ impl CheckedImport {
             if let ApiError::Conflict { why } | ApiError::Unavailable { why } = &mut error
                 && !stored.is_empty()
             {
-                *why += &format!("; {} of {total} entries were stored", stored.len());
+                *why = message!(
+                    "import_partly",
+                    "{why}; {stored} of {total} entries were stored",
+                    why = &*why,
+                    total,
+                    stored = stored.len()
+                );
             }
             error
         })
@@ -230,10 +242,14 @@ fn value_of(entry: &ConfigEntry) -> [&str; 6] {
     [entry.md5(), entry.kind(), entry.app(), entry.description(), entry.tags(), entry.data_key()]
 }
 
-fn conflict(rights: &Rights, entry: &ConfigEntry) -> String {
+fn conflict(rights: &Rights, entry: &ConfigEntry) -> Message {
     match rights.may_read(entry.key()) {
-        true => format!("config entry {entry} exists and differs"),
-        false => format!("config entry {entry} exists, and you may not read it to compare it"),
+        true => message!("import_differs", "config entry {entry} exists and differs", entry),
+        false => message!(
+            "import_unreadable",
+            "config entry {entry} exists, and you may not read it to compare it",
+            entry
+        ),
     }
 }
 
@@ -243,7 +259,10 @@ pub fn check_namespaces(
     wanted: &[(String, NamespaceInfo)],
 ) -> Result<Vec<String>, ApiError> {
     if !wanted.is_empty() && !configs.may_change_namespaces() {
-        let why = "creating a namespace needs the admin token or the role administer";
+        let why = message!(
+            "namespace_needs_administer",
+            "creating a namespace needs the admin token or the role administer"
+        );
         return Err(ApiError::Forbidden { why });
     }
     let mut missing = Vec::new();
@@ -269,12 +288,12 @@ pub async fn create_namespaces(
     let mut created = Vec::new();
     for (id, info) in wanted {
         let prepared = namespace_reuse::before_creation(node, id).await;
-        prepared.map_err(|error| ApiError::Unavailable { why: error.to_string() })?;
+        prepared.map_err(|error| ApiError::Unavailable { why: error.to_message() })?;
         let is_new = Cell::new(false);
         let decide = |state: &MetaState| {
             is_new.set(is_missing(state, id));
             let command = is_new.get().then(|| namespaces::put_command(state, id, info));
-            Ok(command.transpose().map_err(|full| full.to_string()))
+            Ok(command.transpose().map_err(|full| full.to_message()))
         };
         settings::change(node, decide).await?.map_err(|why| ApiError::Conflict { why })?;
         if is_new.get() {

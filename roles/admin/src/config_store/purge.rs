@@ -6,7 +6,7 @@ use rollcall_meta_core::MetaState;
 use rollcall_meta_core::cluster_settings::purges::Purges;
 use rollcall_meta_core::config_store::{ConfigKey, HistoryCursor};
 
-use super::{NO_SUCH_VERSION, ScopedConfigs, versions};
+use super::{ScopedConfigs, versions};
 use crate::operations::settings;
 
 /// Purges the entry in the parameters up to the parameter `version`, or else completely. Returns the
@@ -22,11 +22,9 @@ pub async fn perform(
     let cursor = node.configs().cursor();
     // Another node may still have versions that this one has deleted.
     let is_known = configs.has(&key, "") || versions::latest(configs, &key, 1).await?.total > 0;
-    let cursor = cursor.filter(|_| is_known).ok_or_else(|| ApiError::NoSuchItem {
-        why: format!(
-            "{NO_SUCH_VERSION} of {key} is in this node's history; see `rollcall config history`"
-        ),
-    })?;
+    let cursor = cursor
+        .filter(|_| is_known)
+        .ok_or_else(|| ApiError::NoSuchItem { why: versions::no_versions(&key) })?;
     let until = HistoryCursor { last_id: cursor.last_id.min(given.unwrap_or(u64::MAX)), ..cursor };
     let decide = |state: &MetaState| Ok(Purges::command(state, &key, until, node.wall_ms()));
     settings::change(node, decide).await?.map_err(|why| ApiError::Conflict { why })?;

@@ -6,6 +6,8 @@ pub(crate) use rollcall_base::config_store::kind::inferred_kind;
 use rollcall_meta_core::config_store::{
     Approval, ConfigAttributes, ConfigEntry, ConfigKey, GrayRule, KeptAttributes, Percent, Review,
 };
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use serde::{Deserialize, Serialize};
 
 /// The group of an entry that names none.
@@ -89,25 +91,29 @@ impl DraftRecord {
         }
     }
 
-    fn apply_to(&self, entry: ConfigEntry) -> Result<ConfigEntry, String> {
+    fn apply_to(&self, entry: ConfigEntry) -> Result<ConfigEntry, Message> {
         if entry.gray().is_some() || entry.approval().is_some() || self.author.is_empty() {
-            return Err(
-                "a draft must have an author, and neither a gray rule nor an approval".to_owned()
-            );
+            return Err(message!(
+                "record_draft",
+                "a draft must have an author, and neither a gray rule nor an approval"
+            ));
         }
         check_base(&self.base)?;
         let draft = entry.into_draft(&self.author, &self.note, &self.base);
         let draft =
             draft.and_then(|it| self.rejection.iter().cloned().try_fold(it, ConfigEntry::rejected));
-        draft.map_err(|refusal| refusal.to_string())
+        draft.map_err(|refusal| refusal.to_message())
     }
 }
 
 /// Checks the base of a draft.
-pub(super) fn check_base(md5: &str) -> Result<(), String> {
+pub(super) fn check_base(md5: &str) -> Result<(), Message> {
     let is_valid = [0, 32].contains(&md5.len()) && md5.bytes().all(|it| it.is_ascii_hexdigit());
-    let why = "the base MD5 of a draft must be empty or 32 hexadecimal digits";
-    is_valid.then_some(()).ok_or_else(|| why.to_owned())
+    let why = message!(
+        "draft_base_invalid",
+        "the base MD5 of a draft must be empty or 32 hexadecimal digits"
+    );
+    is_valid.then_some(()).ok_or(why)
 }
 
 impl ConfigRecord {
@@ -180,12 +186,13 @@ impl ConfigRecord {
     }
 
     /// The entry, or why the store cannot take it.
-    pub fn to_entry(&self, now_ms: u64) -> Result<ConfigEntry, String> {
+    pub fn to_entry(&self, now_ms: u64) -> Result<ConfigEntry, Message> {
         let key = key(&self.namespace, &self.group, &self.data_id)?;
         if self.content.trim_ascii().is_empty() {
-            return Err(
-                "the content is empty, which Nacos clients treat as a missing entry".to_owned()
-            );
+            return Err(message!(
+                "content_empty",
+                "the content is empty, which Nacos clients treat as a missing entry"
+            ));
         }
         let kind = self.kind.as_deref();
         let attributes = ConfigAttributes {
@@ -201,7 +208,7 @@ impl ConfigRecord {
         let entry = entry
             .and_then(|it| if is_gray { it.with_stored_tags(tags) } else { it.with_tags(tags) })
             .and_then(|it| it.with_data_key(self.encrypted_data_key.as_deref().unwrap_or_default()))
-            .map_err(|refusal| refusal.to_string())?
+            .map_err(|refusal| refusal.to_message())?
             .with_gray(rule)
             .with_approval(self.approval.clone());
         let entry = self.draft.iter().try_fold(entry, |entry, draft| draft.apply_to(entry))?;
@@ -216,31 +223,36 @@ pub fn gray_rule(
     beta_ips: Option<&str>,
     tag: Option<&str>,
     percent: Option<Percent>,
-) -> Result<Option<GrayRule>, String> {
+) -> Result<Option<GrayRule>, Message> {
     match (beta_ips, tag, percent) {
         (None, None, percent) => Ok(percent.map(GrayRule::percentage)),
         (Some(ips), None, None) if ips.trim().is_empty() => {
-            Err("a beta needs an address".to_owned())
+            Err(message!("gray_address_missing", "a beta needs an address"))
         }
-        (Some(ips), None, None) => GrayRule::beta(ips).map(Some).map_err(|it| it.to_string()),
-        (None, Some(tag), None) => GrayRule::tag(tag).map(Some).map_err(|it| it.to_string()),
-        _ => Err("a gray version has either addresses, a tag or a percentage".to_owned()),
+        (Some(ips), None, None) => GrayRule::beta(ips).map(Some).map_err(|it| it.to_message()),
+        (None, Some(tag), None) => GrayRule::tag(tag).map(Some).map_err(|it| it.to_message()),
+        _ => Err(message!(
+            "gray_rule_ambiguous",
+            "a gray version has either addresses, a tag or a percentage"
+        )),
     }
 }
 
 /// The entries of all records. The error names the first invalid record by its position.
-pub fn to_entries(records: &[ConfigRecord], now_ms: u64) -> Result<Vec<Arc<ConfigEntry>>, String> {
+pub fn to_entries(records: &[ConfigRecord], now_ms: u64) -> Result<Vec<Arc<ConfigEntry>>, Message> {
     let entries = records.iter().zip(1_usize..).map(|(record, number)| {
         let entry = record.to_entry(now_ms).map(Arc::new);
-        entry.map_err(|why| format!("config entry number {number}: {why}"))
+        entry.map_err(|why| {
+            message!("record_number", "config entry number {number}: {why}", number, why)
+        })
     });
     entries.collect()
 }
 
 /// The key with these parts. An empty namespace or group is the default one.
-pub fn key(namespace: &str, group: &str, data_id: &str) -> Result<ConfigKey, String> {
+pub fn key(namespace: &str, group: &str, data_id: &str) -> Result<ConfigKey, Message> {
     let group = if group.is_empty() { DEFAULT_GROUP } else { group };
-    ConfigKey::new(namespace, group, data_id).map_err(|error| error.to_string())
+    ConfigKey::new(namespace, group, data_id).map_err(|error| error.to_message())
 }
 
 /// Whether clients with an encryption plugin expect the entry to be encrypted.

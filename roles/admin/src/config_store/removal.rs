@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::config_store::{
-    ConfigCommand, ConfigCondition, ConfigKey, ConfigRefusal, ConfigStore, DraftChange, GrayRule,
+    ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal, ConfigStore,
+    DraftChange, GrayRule,
 };
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::editor::WriteError;
@@ -20,7 +24,7 @@ pub struct RemovalReport {
     /// Those that someone has changed or deleted since the preview.
     pub changed: Vec<ConfigKey>,
     /// Those whose deletion is refused or not confirmed.
-    pub failed: Vec<(ConfigKey, String)>,
+    pub failed: Vec<(ConfigKey, Message)>,
 }
 
 /// What deleting an entry would remove.
@@ -64,8 +68,7 @@ impl ConfigEditor<'_> {
         let (mut report, mut queued) = (RemovalReport::default(), Vec::new());
         for (key, seen) in reviewed {
             if checksum(&store, self.configs, &key).as_deref() == Some(seen) {
-                let expected = ConfigCondition::still(store.get(&key).map(|it| &**it));
-                let removal = ConfigCommand::RemoveWithGray { key: key.clone(), expected };
+                let removal = of_seen_versions(&store, key.clone());
                 queued.push((self.queue(self.write(removal)), key));
             } else {
                 report.changed.push(key);
@@ -77,46 +80,72 @@ impl ConfigEditor<'_> {
                 Ok(0) | Err(WriteError::Refused(ConfigRefusal::Conflict)) => {
                     report.changed.push(key)
                 }
-                Err(error) => report.failed.push((key, ApiError::from(error).to_string())),
+                Err(error) => report.failed.push((key, ApiError::from(error).to_message())),
             }
         }
         Ok(report)
     }
 
+    /// Deletes the versions that this node has of an entry, which the caller has just seen.
+    pub async fn remove_seen(&self, key: &ConfigKey) -> Result<(), ApiError> {
+        self.configs.check_write(key)?;
+        let command = of_seen_versions(&self.node.configs(), key.clone());
+        self.commit_removal(key, command).await
+    }
+
     /// Removes what the list of namespaces would not show of one that is about to be removed.
     pub(crate) async fn remove_leftovers(&self, namespace: &str) -> Result<(), Refusal> {
-        let commands = unlisted_leftovers(&self.node.configs(), namespace);
-        if !commands.is_empty() && !self.configs.may_change_namespaces() {
-            let message = format!(
-                "permission denied: removing the namespace {namespace} removes its drafts and gray versions, which needs the role administer"
+        let leftovers = unlisted_leftovers(&self.node.configs(), namespace);
+        if !leftovers.is_empty() && !self.configs.may_change_namespaces() {
+            let message = message!(
+                "namespace_has_drafts",
+                "permission denied: removing the namespace {namespace} removes its drafts and gray versions, which needs the role administer",
+                namespace
             );
             return Err(Refusal::new(RefusalKind::Denied, message));
         }
-        for command in commands {
-            self.queue(self.write(command)).await?;
+        for entry in leftovers {
+            let key = entry.key().clone();
+            let Some(author) = entry.draft().map(|it| it.author()) else {
+                let removal =
+                    ConfigCommand::RemoveWithGray { key, expected: ConfigCondition::still(None) };
+                self.queue(self.write(removal)).await?;
+                continue;
+            };
+            let (expected, change) = (ConfigCondition::Any, Box::new(DraftChange::Withdraw));
+            self.queue(self.write(ConfigCommand::Draft {
+                key,
+                author: author.into(),
+                expected,
+                change,
+            }))
+            .await?;
+            self.record_draft_end(entry.key(), author, false).await;
         }
         Ok(())
     }
 }
 
-/// The commands that remove the drafts of a namespace, and its gray versions that belong to no entry.
-fn unlisted_leftovers(store: &ConfigStore, namespace: &str) -> Vec<ConfigCommand> {
-    let drafts = store.iter_drafts().filter(|it| it.key().namespace() == namespace);
-    let withdrawals = drafts.filter_map(|entry| {
-        Some(ConfigCommand::Draft {
-            key: entry.key().clone(),
-            author: entry.draft()?.author().into(),
-            expected: ConfigCondition::Any,
-            change: Box::new(DraftChange::Withdraw),
-        })
-    });
-    let gray = store.iter_gray().map(|it| it.key());
-    let mut keys: Vec<_> =
-        gray.filter(|key| key.namespace() == namespace && store.get(key).is_none()).collect();
-    keys.dedup();
-    let removals = keys.into_iter().map(|key| ConfigCommand::RemoveWithGray {
-        key: key.clone(),
-        expected: ConfigCondition::still(None),
-    });
-    withdrawals.chain(removals).collect()
+/// The drafts of a namespace, and its gray versions that belong to no entry.
+pub fn unlisted_leftovers(store: &ConfigStore, namespace: &str) -> Vec<Arc<ConfigEntry>> {
+    let gray = store.iter_gray().filter(|it| store.get(it.key()).is_none());
+    store
+        .iter_drafts()
+        .chain(gray)
+        .filter(|it| it.key().namespace() == namespace)
+        .cloned()
+        .collect()
+}
+
+/// Removes the versions that an entry has in `store`. If none is gray, a release that starts meanwhile stays.
+fn of_seen_versions(store: &ConfigStore, key: ConfigKey) -> ConfigCommand {
+    match store.get(&key) {
+        Some(it) if store.gray_versions(&key).next().is_none() => {
+            ConfigCommand::RemoveIf { md5: it.md5().into(), key }
+        }
+        it => ConfigCommand::RemoveWithGray {
+            expected: ConfigCondition::still(it.map(|it| &**it)),
+            key,
+        },
+    }
 }

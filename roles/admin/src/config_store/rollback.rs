@@ -9,6 +9,7 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigWrite, GrayRule, KeptAttributes,
 };
+use rollcall_protocol::message;
 
 use super::versions::{self, LoadedVersion};
 use super::{ConfigEditor, ScopedConfigs, condition, find_version};
@@ -53,11 +54,18 @@ impl Rollback {
         let is_before = self.wants_before || self.id.is_none() || version.after.is_none();
         let (id, key) = (version.id, &self.key);
         let why = match version.gray_name() {
-            "" => format!(
-                "version {id} created {key}, and a rollback never deletes; name another version, or use `rollcall config delete`"
+            "" => message!(
+                "rollback_of_creation",
+                "version {id} created {key}, and a rollback never deletes; name another version, or use `rollcall config delete`",
+                id,
+                key
             ),
-            name => format!(
-                "version {id} started the gray release {name} of {key}, and a rollback never deletes; name another version, or use `rollcall config gray stop`"
+            name => message!(
+                "rollback_of_gray_start",
+                "version {id} started the gray release {name} of {key}, and a rollback never deletes; name another version, or use `rollcall config gray stop`",
+                id,
+                name,
+                key
             ),
         };
         let entry = if is_before { version.before } else { version.after };
@@ -79,8 +87,10 @@ impl Rollback {
         let gray_name = target.entry.gray_name();
         let current = versions.into_iter().find(|it| it.gray_name() == gray_name);
         let expected = ConfigCondition::still(current.as_deref());
-        let why = format!(
-            "config entry {key} has changed meanwhile, so it was not rolled back; check its history"
+        let why = message!(
+            "rollback_conflict",
+            "config entry {key} has changed meanwhile, so it was not rolled back; check its history",
+            key
         );
         let is_expected = self.expected == ConfigCondition::Any || self.expected == expected;
         let is_reviewed =
@@ -98,7 +108,8 @@ impl Rollback {
         // Neither an attribute nor the rule of a gray version may replace a simultaneous change.
         let seen = current.filter(|_| !kept.keeps_all() || !gray_name.is_empty());
         let put = ConfigCommand::Put { entry, expected };
-        let write = editor.write(put).keeping(kept);
+        let author = editor.author.clone().rolling_back_to(target.id, target.is_before);
+        let write = ConfigWrite::new(put, author, node.wall_ms()).keeping(kept);
         let changed = editor.commit(ConfigWrite { seen, ..write }, &why).await?;
         Ok((target, changed > 0))
     }

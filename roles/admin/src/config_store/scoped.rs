@@ -17,21 +17,31 @@ use rollcall_meta_core::config_store::{
     ConfigAuthor, ConfigEntry, ConfigKey, ConfigStore, DEFAULT_NAMESPACE,
 };
 use rollcall_meta_core::namespaces;
+use rollcall_protocol::message;
 
 use super::{ConfigEditor, ConfigNode, ListedEntry, find_version, literal_key_in};
 use crate::queries::survey::listeners::{ListenerPosition, cluster_listeners, cluster_page};
 
 /// The refusal to show the content of an entry.
 pub const READ_DENIED: ApiError = ApiError::Forbidden {
-    why: "reading a config entry needs the admin token, the role administer, or a key whose --read-config matches it",
+    why: message!(
+        "needs_read_config",
+        "reading a config entry needs the admin token, the role administer, or a key whose --read-config matches it"
+    ),
 };
 /// The refusal of a change of config entries.
 pub const WRITE_DENIED: ApiError = ApiError::Forbidden {
-    why: "changing config entries needs the admin token, the role administer, or a key whose --write-config matches them all",
+    why: message!(
+        "needs_write_config",
+        "changing config entries needs the admin token, the role administer, or a key whose --write-config matches them all"
+    ),
 };
 /// The refusal of a draft.
 pub const PROPOSE_DENIED: ApiError = ApiError::Forbidden {
-    why: "proposing a draft needs the admin token, the role administer, or a key whose --propose-config or --write-config matches the entry",
+    why: message!(
+        "needs_propose_config",
+        "proposing a draft needs the admin token, the role administer, or a key whose --propose-config or --write-config matches the entry"
+    ),
 };
 
 /// The entries that one caller may see. It dereferences to the caller's rights, so that a page can choose

@@ -11,6 +11,7 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, ConfigStore};
+use rollcall_protocol::message;
 
 use super::{ListedEntry, ScopedConfigs};
 use crate::node::{AdminNode, NodePhase};
@@ -56,7 +57,7 @@ impl<'a> ConfigSearch<'a> {
         let after = params.value("after").map(|text| {
             parse_key(text).ok_or_else(|| ApiError::Parameter {
                 name: "after",
-                why: "must be the field `next` of the previous page".to_owned(),
+                why: message!("parameter_after", "must be the field `next` of the previous page"),
             })
         });
         Ok(Self { after: after.transpose()?, ..Self::of_names(configs, params) })
@@ -82,7 +83,10 @@ impl<'a> ConfigSearch<'a> {
     pub fn with_content(self, params: &'a Params) -> Result<Self, ApiError> {
         match params.raw("containing").unwrap_or_default().trim() {
             content if content.len() <= limits::NAME_BYTES_MAX => Ok(Self { content, ..self }),
-            _ => Err(ApiError::Parameter { name: "containing", why: "is too long".to_owned() }),
+            _ => Err(ApiError::Parameter {
+                name: "containing",
+                why: message!("parameter_too_long", "is too long"),
+            }),
         }
     }
 

@@ -7,9 +7,12 @@ use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::config_store::{
     ConfigKey, ConfigVersion, EntrySummary, VersionPage, VersionQuery, VersionSummary,
 };
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
+use rollcall_protocol::model::names::Name;
 
 use super::search::ConfigSearch;
-use super::{NO_SUCH_VERSION, READ_DENIED, ScopedConfigs, literal_key_in, wait_for_permit};
+use super::{READ_DENIED, ScopedConfigs, literal_key_in, wait_for_permit};
 use crate::node::LargeResponsePermit;
 
 /// Selects versions.
@@ -18,6 +21,8 @@ pub struct VersionSearch<'a> {
     pub key: Option<ConfigKey>,
     pub names: ConfigSearch<'a>,
     pub only_deletions: bool,
+    /// Leaves out the entries that exist again.
+    pub only_missing: bool,
     pub below: Option<u64>,
 }
 
@@ -50,6 +55,7 @@ impl<'a> VersionSearch<'a> {
             key,
             names: ConfigSearch::from_params(configs, params)?,
             only_deletions: params.boolean("deleted")?.unwrap_or_default(),
+            only_missing: false,
             below: params.value("below").map_or(Ok(None), |_| id_in(params, "below"))?,
         })
     }
@@ -85,7 +91,8 @@ impl<'a> VersionSearch<'a> {
                 let is_match = (self.key.is_some() || self.names.matches(&version.key))
                     && (!self.only_deletions
                         || version.after.is_none() && version.gray_name.is_empty())
-                    && configs.may_read(&version.key);
+                    && configs.may_read(&version.key)
+                    && !(self.only_missing && configs.has(&version.key, ""));
                 if is_match && versions.len() == limit {
                     return Ok(FoundVersions { versions, next: below });
                 }
@@ -123,7 +130,10 @@ pub fn action(version: &VersionSummary) -> &'static str {
 /// The version number in a parameter. An empty one is an error, so that it cannot select another version.
 pub fn id_in(params: &Params, name: &'static str) -> Result<Option<u64>, ApiError> {
     let id = params.raw(name).map(str::parse).transpose();
-    id.map_err(|_| ApiError::Parameter { name, why: "must be the number of a version".to_owned() })
+    id.map_err(|_| ApiError::Parameter {
+        name,
+        why: message!("parameter_version", "must be the number of a version"),
+    })
 }
 
 /// The newest versions of an entry.
@@ -151,10 +161,7 @@ pub async fn load(
 ) -> Result<LoadedVersion, ApiError> {
     configs.check_read(key)?;
     let missing = || {
-        let number = id.map(|id| format!(" {id}")).unwrap_or_default();
-        let why = format!(
-            "{NO_SUCH_VERSION}{number} of {key} is in this node's history; see `rollcall config history`"
-        );
+        let why = id.map_or_else(|| no_versions(key), |id| message!("no_version", "no version {id} of {key} is in this node's history; see `rollcall config history`", id, key));
         ApiError::NoSuchItem { why }
     };
     let end = last_id(configs);
@@ -166,9 +173,11 @@ pub async fn load(
     };
     let summary = summary.ok_or_else(missing)?;
     if summary.is_purged() {
-        let why = format!(
-            "{NO_SUCH_VERSION} {} of {key} can be shown: an administrator has purged it",
-            summary.id
+        let why = message!(
+            "version_purged",
+            "no version {id} of {key} can be shown: an administrator has purged it",
+            key,
+            id = summary.id
         );
         return Err(ApiError::NoSuchItem { why });
     }
@@ -176,7 +185,7 @@ pub async fn load(
     let mut permit = None;
     if sides.map(|it| it.bytes).sum::<usize>() > limits::CONFIG_LARGE_VERSION_BYTES {
         let taken = wait_for_permit(|| configs.node.large_response_permit()).await;
-        let why = "another large response is in progress; retry".to_owned();
+        let why = message!("large_response_busy", "another large response is in progress; retry");
         permit = Some(taken.ok_or(ApiError::Unavailable { why })?);
     }
     let version = configs.node.config_version(summary.id).await?;
@@ -213,9 +222,37 @@ async fn last_change(
     Err(may_lack_last(key))
 }
 
+pub(super) fn no_versions(key: &ConfigKey) -> Message {
+    message!(
+        "no_versions",
+        "no version of {key} is in this node's history; see `rollcall config history`",
+        key
+    )
+}
+
 fn may_lack_last(key: &ConfigKey) -> ApiError {
-    let why = format!("this node's history may lack the last change of {key}; name a version");
+    let why = message!(
+        "last_version_unknown",
+        "this node's history may lack the last change of {key}; name a version",
+        key
+    );
     ApiError::Unavailable { why }
+}
+
+/// The name of the gray release that a version has promoted, or ended by its promotion. Both are one write.
+pub async fn promoted_release(configs: &ScopedConfigs, version: &VersionSummary) -> Option<Name> {
+    let is_stop = action(version) == "stop";
+    let end = version.id + u64::from(is_stop);
+    match newest(configs, &version.key, end, false).await.ok()?.versions.as_slice() {
+        [publish, stop]
+            if publish.id == end
+                && (stop.id + 1, stop.at_ms) == (end, publish.at_ms)
+                && is_promotion(publish, stop) =>
+        {
+            Some(stop.gray_name.clone())
+        }
+        _ => None,
+    }
 }
 
 /// Whether two changes are how Nacos promotes a gray version: it publishes the content, and then stops the version.

@@ -2,6 +2,8 @@
 
 use rollcall_meta_core::cluster::NodeRecord;
 use rollcall_meta_core::membership::UnhealthyNode;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::{Name, NodeId};
 
 use super::own_reasons;
@@ -91,10 +93,12 @@ pub fn state(node: &UnhealthyNode) -> &'static str {
 }
 
 /// The fault of a voter that is down.
-pub(crate) fn voter_down(label: &str, id: NodeId) -> String {
-    format!(
-        "meta node {label} is down: start it, or remove it with `rollcall meta remove {:016x}`",
-        id.0
+pub(crate) fn voter_down(label: &str, id: NodeId) -> Message {
+    message!(
+        "meta_node_down",
+        "meta node {label} is down: start it, or remove it with `rollcall meta remove {id}`",
+        label,
+        id = format_args!("{:016x}", id.0)
     )
 }
 

@@ -24,6 +24,8 @@ use rollcall_core::persistent::WriteStep;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{NacosPermission, PasswordHash, RolePermissions, password_salt};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 use super::settings;
 use crate::node::AdminNode;
@@ -67,6 +69,11 @@ pub enum AccessChange {
         name: String,
         permissions: RolePermissions,
     },
+    /// Changes one part of a role, and keeps what others change meanwhile.
+    EditRole {
+        name: String,
+        edit: plan::RoleEdit,
+    },
     RemoveRole {
         name: String,
     },
@@ -104,9 +111,9 @@ pub struct ChangeOptions {
 #[derive(Clone, Debug, Default)]
 pub struct AccessOutcome {
     /// How the permissions of keys have changed.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
     /// Lines that name the clients that the change cuts off.
-    pub cut_offs: Vec<String>,
+    pub cut_offs: Vec<Message>,
     /// The number of this node's connections that it has affected.
     pub affected: u64,
 }
@@ -139,6 +146,9 @@ pub async fn change(
         }
         AccessChange::SetRole { name, permissions } => {
             writer.commit(&|meta| plan::set_role(meta, name, permissions)).await?;
+        }
+        AccessChange::EditRole { name, edit } => {
+            writer.commit(&|meta| plan::edit_role(meta, name, edit)).await?;
         }
         AccessChange::RemoveRole { name } => {
             writer.commit(&|meta| plan::remove_role(meta, name)).await?;
@@ -193,8 +203,12 @@ impl<'a> AccessWriter<'a> {
             match self.commit(&|meta| plan::bind(meta, name, role, false)).await {
                 Ok(()) | Err(AccessError::AlreadyBound { .. }) => {}
                 Err(error) => {
-                    return Err(AccessError::Refused(format!(
-                        "user {name:?} was created, but has not got the role {role:?}: {error}"
+                    return Err(AccessError::Refused(message!(
+                        "user_created_without_role",
+                        "user {name:?} was created, but has not got the role {role:?}: {error}",
+                        name,
+                        role,
+                        error
                     )));
                 }
             }
@@ -218,11 +232,14 @@ impl<'a> AccessWriter<'a> {
         name: &str,
         password: &MaskedString,
     ) -> Result<(&'a Secret, PasswordHash), AccessError> {
-        let invalid = |what, why| AccessError::Invalid(format!("the {what} {why}"));
-        plan::check_name(name).map_err(|why| invalid("user name", why))?;
-        check_password(password.reveal()).map_err(|why| invalid("password", why))?;
+        let invalid = |what: Message, why: Message| {
+            AccessError::Invalid(message!("credential_invalid", "the {what} {why}", what, why))
+        };
+        plan::check_name(name).map_err(|why| invalid(message!("part_user", "user name"), why))?;
+        check_password(password.reveal())
+            .map_err(|why| invalid(message!("part_password", "password"), why))?;
         let root = self.policy.root_secret.as_ref();
-        let root = root.ok_or_else(|| AccessError::Refused(checks::NO_ROOT_SECRET.to_owned()))?;
+        let root = root.ok_or_else(|| AccessError::Refused(checks::NO_ROOT_SECRET))?;
         Ok((root, password_hash(root, name, password.reveal().to_owned(), None).await?))
     }
 }
@@ -240,6 +257,6 @@ pub async fn password_hash(
         current.or_else(|| hash_password(password.as_bytes(), salt))
     });
     hashed.await.flatten().ok_or_else(|| ApiError::Unavailable {
-        why: "cannot start a thread to hash the password; retry".to_owned(),
+        why: message!("password_thread", "cannot start a thread to hash the password; retry"),
     })
 }

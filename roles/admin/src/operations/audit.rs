@@ -9,6 +9,7 @@ use rollcall_base::config::redaction::redact;
 use rollcall_core::access::Caller;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
+use rollcall_protocol::message::{Message, ToMessage};
 
 /// The maximum length of the parameters in one line.
 pub(crate) const PARAMS_BYTES_MAX: usize = 1 << 10;
@@ -21,9 +22,9 @@ pub struct AuditRecord {
     pub params: String,
     pub caller: String,
     /// The reason, if the change was refused.
-    pub refused: Option<String>,
+    pub refused: Option<Message>,
     /// The ways in which the change left the registry more open.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
 }
 
 thread_local! {
@@ -37,9 +38,14 @@ pub fn recent_changes() -> VecDeque<AuditRecord> {
 }
 
 pub fn remember(mut record: AuditRecord) {
-    let texts = [&mut record.path, &mut record.params, &mut record.caller].into_iter();
-    for text in texts.chain(&mut record.refused).chain(&mut record.warnings) {
+    for text in [&mut record.path, &mut record.params, &mut record.caller] {
         *text = redact(text);
+    }
+    for message in record.refused.iter_mut().chain(&mut record.warnings) {
+        let redacted = redact(message);
+        if *message != redacted {
+            *message = redacted.into_message();
+        }
     }
     RECENT_CHANGES.with_borrow_mut(|changes| {
         if changes.len() >= limits::CONSOLE_EVENTS_MAX {
@@ -56,7 +62,7 @@ pub fn audit_change(
     params: &str,
     author: &str,
     caller: Option<&Caller>,
-    refused: Option<&str>,
+    refused: Option<&Message>,
 ) {
     audit_change_with_warnings(action, params, author, caller, refused.map_or(Ok(Vec::new()), Err));
 }
@@ -67,7 +73,7 @@ pub(crate) fn audit_change_with_warnings(
     params: &str,
     author: &str,
     caller: Option<&Caller>,
-    outcome: Result<Vec<String>, &str>,
+    outcome: Result<Vec<Message>, &Message>,
 ) {
     let refused = outcome.as_ref().err().copied();
     let warnings = outcome.unwrap_or_default();
@@ -91,7 +97,7 @@ pub(crate) fn audit_change_with_warnings(
             peer = from,
             right = author,
             applied = false,
-            why,
+            why = why.as_str(),
             "admin change"
         ),
         None => audit!(
@@ -114,7 +120,7 @@ pub(crate) fn audit_change_with_warnings(
         params,
         caller: peer
             .map_or_else(|| author.to_owned(), |peer| format!("{author} from {}", peer.ip())),
-        refused: refused.map(str::to_owned),
+        refused: refused.cloned(),
         warnings,
     });
 }

@@ -17,6 +17,8 @@ use rollcall_cluster::history::{self, HistoryEntry, HistoryFilter, HistoryPage};
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::cluster_settings::deleted_namespaces::DeletedNamespaces;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::Name;
 
 use crate::node::AdminNode;
@@ -25,12 +27,14 @@ use crate::queries::gather;
 use crate::queries::peers::{ask_all, peer_queries};
 use crate::queries::survey::SurveyResults;
 
-pub use notes::attributed;
-pub use notes::record_failover;
 pub(crate) use notes::{ListVersion, OverrideNote};
+pub use notes::{attributed, record_failover};
 
 peer_queries! {
-    Search(filter: HistoryFilter) -> json(HistoryPage) = History(HistoryQuery::Search(filter));
+    Search(filter: HistoryFilter) -> json(HistoryPage) = History(match filter.is_service_part {
+        true => HistoryQuery::SearchByPart(filter),
+        false => HistoryQuery::Search(filter),
+    });
 }
 
 /// The merged history of all nodes that answered.
@@ -52,7 +56,7 @@ pub async fn list(node: &dyn AdminNode, params: &Params) -> Result<HttpResponse,
 pub async fn json_for_client(
     node: &dyn AdminNode,
     filter: HistoryFilter,
-) -> Result<String, String> {
+) -> Result<String, Message> {
     let mut history = search(node, filter.clone()).await?;
     restrict(node, &mut history.page, &filter);
     Ok(history.to_json())
@@ -70,13 +74,16 @@ fn restrict(node: &dyn AdminNode, page: &mut HistoryPage, filter: &HistoryFilter
 }
 
 /// Searches all nodes. Fails if none answers.
-pub async fn search(node: &dyn AdminNode, filter: HistoryFilter) -> Result<ClusterHistory, String> {
+pub async fn search(
+    node: &dyn AdminNode,
+    filter: HistoryFilter,
+) -> Result<ClusterHistory, Message> {
     let others = ask_all(node, |it| it.roles.data, Search(filter.clone()));
     let results = SurveyResults::new(node, search_here(node, filter.clone()).await, others.await);
     if results.by_node.is_empty() {
         return Err(match node.facts().history {
-            None => "the history is off; see [data] history_bytes_max".to_owned(),
-            Some(_) => "no node returned its history in time; retry".to_owned(),
+            None => message!("history_off", "the history is off; see [data] history_bytes_max"),
+            Some(_) => message!("history_timeout", "no node returned its history in time; retry"),
         });
     }
     let pages = results.by_node.into_iter().map(|(_, page)| page);
@@ -96,15 +103,9 @@ pub async fn search(node: &dyn AdminNode, filter: HistoryFilter) -> Result<Clust
 /// Answers another node's query with JSON.
 pub async fn answer(node: &dyn AdminNode, query: HistoryQuery) -> Option<Vec<u8>> {
     match query {
-        HistoryQuery::Search(filter) => {
-            let mut page = search_here(node, filter).await?;
-            loop {
-                let json = serde_json::to_vec(&page).ok()?;
-                if json.len() <= limits::HTTP_DIGEST_BYTES_MAX {
-                    return Some(json);
-                }
-                page.keep_newest(page.entries.len() / 2);
-            }
+        HistoryQuery::Search(filter) => answer_search(node, filter).await,
+        HistoryQuery::SearchByPart(filter) => {
+            answer_search(node, HistoryFilter { is_service_part: true, ..filter }).await
         }
         HistoryQuery::Note(json) => {
             let note = serde_json::from_str(&json).ok()?;
@@ -118,6 +119,17 @@ pub async fn answer(node: &dyn AdminNode, query: HistoryQuery) -> Option<Vec<u8>
             let json = serde_json::to_vec(&subscribers::list_here(node, &filter).await?).ok()?;
             (json.len() <= limits::HTTP_DIGEST_BYTES_MAX).then_some(json)
         }
+    }
+}
+
+async fn answer_search(node: &dyn AdminNode, filter: HistoryFilter) -> Option<Vec<u8>> {
+    let mut page = search_here(node, filter).await?;
+    loop {
+        let json = serde_json::to_vec(&page).ok()?;
+        if json.len() <= limits::HTTP_DIGEST_BYTES_MAX {
+            return Some(json);
+        }
+        page.keep_newest(page.entries.len() / 2);
     }
 }
 

@@ -20,6 +20,8 @@ use rollcall_meta_core::overrides::{
 };
 use rollcall_meta_core::{MetaCommand, MetaState, RegistrationSide};
 use rollcall_protocol::instance_text::{Edits, InstanceAddress};
+use rollcall_protocol::message;
+use rollcall_protocol::message::ToMessage;
 use rollcall_protocol::model::names::{DataInfoId, OwnerTag};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
@@ -29,8 +31,7 @@ use super::settings;
 use crate::node::AdminNode;
 use listing::Occupancy;
 
-pub use listing::has_room;
-pub use listing::{answer, publishers};
+pub use listing::{answer, has_room, publishers};
 
 /// The action under which changes outside the admin API appear in the audit log.
 const AUDIT_ACTION: &str = "instance override";
@@ -73,7 +74,7 @@ pub async fn change(
     let writes = matches!(decide(&node.meta()), Ok(Some(_)));
     if !writes {
         let caught_up = settings::catch_up(node).await;
-        caught_up.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))?;
+        caught_up.map_err(|error| Refusal::new(RefusalKind::Unavailable, error))?;
         if decide(&node.meta()).inspect_err(|it| count_refusal(node, it))?.is_none() {
             return Ok(false);
         }
@@ -126,7 +127,7 @@ pub async fn change_for_client(
     if matches!(result, Ok(true)) || unknown.is_some() {
         let params = format!("{}&{requested}", describe(service, address));
         let who = format!("{who} over {}", caller.protocol.as_str());
-        let why = unknown.map(|it| it.message.as_str());
+        let why = unknown.map(|it| &it.message);
         audit_change(AUDIT_ACTION, &params, &who, Some(caller), why);
     }
     result.map(drop)
@@ -145,10 +146,10 @@ pub async fn end(node: &Rc<dyn AdminNode>, ending: &Ending) {
     // After a failure, the core requests it again.
     if matches!(commit(&**node, decide).await, Ok(true)) {
         if let Some(note) = note {
-            record(node, note.ending(ending.reason.to_string()), service, address);
+            record(node, note.ending(ending.reason.to_message().into()), service, address);
         }
         let target = describe(service, address);
-        let params = format!("{target}&lift=true&reason={}", ending.reason);
+        let params = format!("{target}&lift=true&reason={}", ending.reason.to_message());
         audit_change(AUDIT_ACTION, &params, "automatic", None, None);
     }
 }
@@ -168,7 +169,11 @@ pub async fn instances_of(
         bytes += size_of::<EffectiveInstance>() + instance.value.len();
         if bytes > limits::INSTANCE_LISTING_BYTES_MAX {
             let limit = limits::INSTANCE_LISTING_BYTES_MAX;
-            let message = format!("the instances exceed the limit of {limit} bytes for a listing");
+            let message = message!(
+                "instances_too_large_to_list",
+                "the instances exceed the limit of {limit} bytes for a listing",
+                limit
+            );
             return Err(Refusal::new(RefusalKind::TooLarge, message));
         }
         selected.push(instance);
@@ -190,8 +195,10 @@ fn decide(
     let next = stored.changed_in_team(&author(caller), &team, change, &occupancy.registrations);
     let next = next.map_err(refusal)?;
     if !occupancy.has_room && next.metadata_bytes() > stored.metadata_bytes() {
-        let message = "with this metadata, the list of the service would exceed its size limit; \
-                       see [session] list_bytes_max";
+        let message = message!(
+            "override_list_too_large",
+            "with this metadata, the list of the service would exceed its size limit; see [session] list_bytes_max"
+        );
         return Err(Refusal::new(RefusalKind::TooLarge, message));
     }
     let command = overrides::store_command(settings, id, &next);
@@ -203,7 +210,7 @@ fn decide(
         } else {
             settings.check_client_room(id, value.len())
         };
-        room.map_err(|full| Refusal::new(RefusalKind::TooLarge, full.to_string()))?;
+        room.map_err(|full| Refusal::new(RefusalKind::TooLarge, full))?;
     }
     Ok(command)
 }
@@ -228,7 +235,11 @@ fn count_refusal(node: &dyn AdminNode, refusal: &Refusal) {
 pub fn check_client(settings: &MetaState, client: IpAddr) -> Result<(), Refusal> {
     let side = RegistrationSide::Publisher;
     if settings.is_blacklisted(side, client) || settings.is_client_off(side, client, "") {
-        let message = format!("an operator has disabled publishing from {client}");
+        let message = message!(
+            "publishing_disabled_from",
+            "an operator has disabled publishing from {client}",
+            client
+        );
         return Err(Refusal::new(RefusalKind::Denied, message));
     }
     Ok(())
@@ -272,5 +283,5 @@ fn refusal(why: OverrideRefusal) -> Refusal {
             RefusalKind::TooLarge
         }
     };
-    Refusal::new(kind, why.to_string())
+    Refusal::new(kind, why)
 }

@@ -8,19 +8,32 @@ use rollcall_core::limits;
 use rollcall_core::persistent::{PersistentEditor, WriteStep};
 use rollcall_io::executor::rt;
 use rollcall_meta_core::{MetaCommand, MetaRefusal, MetaState};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use crate::node::{AdminNode, ProposalError, split_refusal};
 
 /// Why a change that was decided is not known to be applied.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub enum UpdateError {
     /// A proposal has failed.
-    #[error(transparent)]
     Proposal(#[from] ProposalError),
     /// Other changes kept getting ahead of it.
-    #[error("too many concurrent changes of this setting; retry")]
     Contended,
+}
+
+impl ToMessage for UpdateError {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::Proposal(cause) => cause.to_message(),
+            Self::Contended => message!(
+                "setting_changes_busy",
+                "too many concurrent changes of this setting; retry"
+            ),
+        }
+    }
 }
 
 impl UpdateError {
@@ -31,7 +44,7 @@ impl UpdateError {
             Self::Proposal(_) => RefusalKind::Unavailable,
             Self::Contended => RefusalKind::Busy,
         };
-        Refusal::new(kind, self.to_string())
+        Refusal::new(kind, self)
     }
 }
 
@@ -71,8 +84,8 @@ pub async fn update<E>(
 /// meta state.
 pub async fn change(
     node: &dyn AdminNode,
-    decide: impl Fn(&MetaState) -> Result<Result<Option<MetaCommand>, String>, ApiError>,
-) -> Result<Result<(), String>, ApiError> {
+    decide: impl Fn(&MetaState) -> Result<Result<Option<MetaCommand>, Message>, ApiError>,
+) -> Result<Result<(), Message>, ApiError> {
     let step = |state: &MetaState| match decide(state) {
         Ok(Ok(command)) => Ok(command.into()),
         failed => Err(failed.map(|it| it.map(drop))),
@@ -81,7 +94,7 @@ pub async fn change(
         Ok(Ok(_)) => Ok(Ok(())),
         Ok(Err(failed)) => failed,
         Err(UpdateError::Proposal(error)) => {
-            Ok(split_refusal(Err(error))?.map_err(|it| it.to_string()))
+            Ok(split_refusal(Err(error))?.map_err(|it| it.to_message()))
         }
         Err(error) => Err(unavailable(&error)),
     }
@@ -93,8 +106,8 @@ pub async fn require_current(node: &dyn AdminNode) -> Result<(), ApiError> {
     catch_up(node).await.map_err(|error| unavailable(&error))
 }
 
-fn unavailable(error: &impl ToString) -> ApiError {
-    let why = error.to_string();
+fn unavailable(error: &impl ToMessage) -> ApiError {
+    let why = error.to_message();
     ApiError::Unavailable { why }
 }
 

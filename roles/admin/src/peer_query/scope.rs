@@ -16,6 +16,7 @@ pub enum ScopedQuery {
     Page(PageRequest),
     History(HistoryFilter),
     Subscribers(HistoryFilter),
+    HistoryByPart(HistoryFilter),
 }
 
 /// The patterns of a key for services. The default has none.

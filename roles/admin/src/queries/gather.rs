@@ -10,6 +10,7 @@ use rollcall_core::query::{
     PublisherRow, Query, QueryResult, ResultPage, SharedPublisher, SubscribedRow, SubscriberRow,
 };
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_protocol::support::transfer_memory::TransferReservation;
 use serde_json::Value;
@@ -152,12 +153,19 @@ pub(crate) fn too_slow() -> QueryError {
     let limit = limits::HTTP_RESPONSE_TIMEOUT.as_secs();
     QueryError {
         core: None,
-        why: format!("the response was not produced and read within {limit} s"),
+        why: message!(
+            "response_timeout",
+            "the response was not produced and read within {limit} s",
+            limit
+        ),
     }
 }
 
 pub(crate) fn large_response_busy() -> QueryError {
-    QueryError { core: None, why: "another large response is in progress; retry".to_owned() }
+    QueryError {
+        core: None,
+        why: message!("large_response_busy", "another large response is in progress; retry"),
+    }
 }
 
 /// Reserves the memory of rows that a response keeps until its client has read them.
@@ -207,5 +215,8 @@ pub(crate) fn unexpected_answer(core: CoreId, answer: &QueryResult) -> QueryErro
         QueryResult::Access(_) => "permissions",
         QueryResult::Centers(_) => "data centers",
     };
-    QueryError { core: Some(core), why: format!("unexpected reply with {variant}") }
+    QueryError {
+        core: Some(core),
+        why: message!("unexpected_reply", "unexpected reply with {variant}", variant),
+    }
 }

@@ -15,6 +15,8 @@ use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
 use rollcall_core::worker::client_move::ClientMove;
 use rollcall_meta_core::{MetaCommand, MetaState};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_raft::raft::RecoveryPoint;
 
@@ -28,7 +30,7 @@ use crate::peer_query::{
     ServiceScope, Survey,
 };
 
-const NEEDS_ROLE: &str = "it needs an admin role";
+const NEEDS_ROLE: Message = message!("needs_admin_role", "it needs an admin role");
 
 /// A node that shows only the services in a scope. Config entries have their own rights.
 pub struct ScopedNode {
@@ -54,6 +56,7 @@ impl ScopedNode {
             Console(Survey::Scan(request)) => ScopedQuery::Scan(request),
             Catalog(CatalogPeerQuery::Page(request)) => ScopedQuery::Page(request),
             History(HistoryQuery::Search(filter)) => ScopedQuery::History(filter),
+            History(HistoryQuery::SearchByPart(filter)) => ScopedQuery::HistoryByPart(filter),
             History(HistoryQuery::Subscribers(filter)) => ScopedQuery::Subscribers(filter),
             Registrations(_, ref id)
             | Console(Survey::Service(ref id) | Survey::ServiceFrom(ref id, _))
@@ -142,12 +145,12 @@ impl AdminNode for ScopedNode {
         Box::pin(ready(Err(ProposalError::NoResponse(refusal()))))
     }
 
-    fn change_meta(&self, _: NodeId, _: bool) -> Pending<Result<(), String>> {
-        Box::pin(ready(Err(refusal().to_string())))
+    fn change_meta(&self, _: NodeId, _: bool) -> Pending<Result<(), Message>> {
+        Box::pin(ready(Err(refusal().to_message())))
     }
 
-    fn recover(&self) -> Pending<Result<RecoveryPoint, String>> {
-        Box::pin(ready(Err(refusal().to_string())))
+    fn recover(&self) -> Pending<Result<RecoveryPoint, Message>> {
+        Box::pin(ready(Err(refusal().to_message())))
     }
 
     fn facts(&self) -> NodeFacts {

@@ -22,6 +22,8 @@ use std::collections::btree_map::Entry;
 
 use rollcall_core::limits;
 use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::{Name, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -66,7 +68,9 @@ pub async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<u8>> {
         Survey::CutOffs(edits) => {
             serde_json::to_vec(&cut_offs::local_cut_offs(node, edits).await.ok()?)
         }
-        Survey::Centers => serde_json::to_vec(&centers::local_reports(node).await.ok()?),
+        Survey::Centers => serde_json::to_vec(&centers::SentReport::of_reports(
+            centers::local_reports(node).await.ok()?,
+        )),
         Survey::Pressure => serde_json::to_vec(&node.facts().pressure),
         Survey::Load => serde_json::to_vec(&load::local_load(node).await.ok()?),
     };
@@ -169,6 +173,11 @@ impl<K: Ord + Clone, T> FirstRows<K, T> {
         let last = self.rows.last_key_value().map(|(last, _)| last.clone());
         (self.rows, last)
     }
+}
+
+/// How a message names a node that is in no cluster.
+fn this_node() -> Message {
+    message!("this_node", "this node")
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use rollcall_meta_core::auth::{AdminRole, Pattern, PatternSet};
+use rollcall_protocol::message::Message;
 use serde::{Deserialize, Serialize};
 
 /// An item of `/api/access`, and the data of `/api/access/add` and `/api/access/rotate`.
@@ -50,14 +51,14 @@ pub struct KeyCredentials {
 pub struct KeyPreviewResponse {
     pub success: bool,
     pub data: KeyPreview,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct KeyPreview {
     /// Lines that name the clients that the change would cut off.
-    pub cut_offs: Vec<String>,
+    pub cut_offs: Vec<Message>,
 }
 
 /// An item of `/api/access/roles`.

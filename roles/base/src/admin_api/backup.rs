@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::DataInfoId;
 use serde::{Deserialize, Serialize};
 
@@ -52,10 +54,10 @@ pub struct RestorePreview {
     /// One item for each setting that would change.
     pub changes: Vec<SettingChange>,
     /// What an operator must know first, because it changes whose credentials are accepted.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
     /// Lines that name the clients that the restored keys would cut off.
     #[serde(default, rename = "cutOffs", skip_serializing_if = "Vec::is_empty")]
-    pub cut_offs: Vec<String>,
+    pub cut_offs: Vec<Message>,
     /// The credentials that stay valid and that the request does not have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retained: Vec<RetainedCredential>,
@@ -122,12 +124,10 @@ impl SkippedCredential {
     }
 
     /// One warning that names all of them.
-    pub fn warning(all: &[Self]) -> Option<String> {
+    pub fn warning(all: &[Self]) -> Option<Message> {
         let names = Vec::from_iter(all.iter().map(Self::to_string)).join(", ");
         (!all.is_empty()).then(|| {
-            format!(
-                "the restore skips what was removed or replaced after the backup: {names}; to bring these back, pass --revive"
-            )
+            message!("restore_skips", "the restore skips what was removed or replaced after the backup: {names}; to bring these back, pass --revive", names)
         })
     }
 }
@@ -166,12 +166,10 @@ impl RetainedCredential {
     }
 
     /// One warning that names all of them.
-    pub fn warning(all: &[Self]) -> Option<String> {
+    pub fn warning(all: &[Self]) -> Option<Message> {
         let names = Vec::from_iter(all.iter().map(Self::to_string)).join(", ");
         (!all.is_empty()).then(|| {
-            format!(
-                "these credentials are not in the backup, and stay valid: {names}; end those that you do not want with `rollcall access`"
-            )
+            message!("restore_keeps", "these credentials are not in the backup, and stay valid: {names}; end those that you do not want with `rollcall access`", names)
         })
     }
 }

@@ -1,5 +1,6 @@
 //! The confirmation of a change.
 
+use rollcall_protocol::message::Message;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -13,11 +14,11 @@ pub struct ChangeResponse<Data = Value> {
     pub data: Option<Data>,
     /// The side effects, such as the ways in which the change left the registry more open.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
 }
 
 impl<Data> ChangeResponse<Data> {
-    pub fn confirmed(data: Option<Data>, warnings: Vec<String>) -> Self {
+    pub fn confirmed(data: Option<Data>, warnings: Vec<Message>) -> Self {
         Self { success: true, message: None, data, warnings }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use rollcall_cluster::pressure::NodePressure;
 use rollcall_cluster::stats::Stats;
+use rollcall_protocol::message::Message;
 use serde::{Deserialize, Serialize};
 
 /// `/api/cluster` on a member of a cluster. The defaults let it read a [`StandaloneView`] too.
@@ -33,23 +34,23 @@ pub struct ClusterView {
     pub degraded_mode: bool,
     /// Why the queried node is unready or degraded.
     #[serde(rename = "troubles")]
-    pub own_reasons: Vec<String>,
+    pub own_reasons: Vec<Message>,
     #[serde(default)]
     pub unhealthy: Vec<NodeReasons>,
     /// Whether there are no faults.
     pub healthy: bool,
     /// Everything that is wrong with the cluster.
-    pub faults: Vec<String>,
+    pub faults: Vec<Message>,
     /// The I/O runtime of the queried node.
     pub runtime: String,
     /// The warnings of the queried node. They are not faults.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
     /// What limits the nodes at present. These are not faults either.
     #[serde(default)]
-    pub overload: Vec<String>,
+    pub overload: Vec<Message>,
     /// One line for each remote data center that has a problem. These are not faults either.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub center_problems: Vec<String>,
+    pub center_problems: Vec<Message>,
     pub slots: Option<SlotTotals>,
     pub nodes: Vec<NodeStatus>,
     /// The former members that are expected back.
@@ -66,14 +67,14 @@ pub struct StandaloneView {
     pub cluster: (),
     pub ready: bool,
     #[serde(rename = "troubles")]
-    pub own_reasons: Vec<String>,
+    pub own_reasons: Vec<Message>,
     pub healthy: bool,
-    pub faults: Vec<String>,
+    pub faults: Vec<Message>,
     pub runtime: String,
-    pub warnings: Vec<String>,
-    pub overload: Vec<String>,
+    pub warnings: Vec<Message>,
+    pub overload: Vec<Message>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub center_problems: Vec<String>,
+    pub center_problems: Vec<Message>,
     pub nodes: [StandaloneNode; 1],
 }
 
@@ -167,7 +168,7 @@ pub struct NodeReasons {
     pub address: String,
     /// `down`, `unready` or `degraded`.
     pub state: String,
-    pub reasons: Vec<String>,
+    pub reasons: Vec<Message>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -4,6 +4,8 @@ use std::fmt;
 use std::net::IpAddr;
 
 use rollcall_meta_core::config_store::{ConfigEntry, GrayRule, Percent};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::listeners::ListenerList;
 use rollcall_protocol::model::names::Name;
 use serde::{Deserialize, Serialize};
@@ -101,7 +103,7 @@ pub struct EntryWrite {
     pub changed: bool,
     /// What the author should check, such as a syntax error.
     #[serde(default)]
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
 }
 
 /// `/api/config/listeners`.
@@ -191,7 +193,7 @@ pub struct EntryRollback {
     pub md5: String,
     pub changed: bool,
     pub gray: String,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
 }
 
 /// `/api/configs/gray`.
@@ -227,7 +229,7 @@ pub struct GraySummary {
     /// The number of listeners that get it.
     pub listeners: usize,
     /// What an operator should check.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
 }
 
 /// The data of `/api/config/gray/widen`.
@@ -271,7 +273,7 @@ impl From<HistoryPosition> for String {
 }
 
 impl TryFrom<String> for HistoryPosition {
-    type Error = &'static str;
+    type Error = Message;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let parsed = text.split_once('-').and_then(|(history, version)| {
@@ -280,6 +282,9 @@ impl TryFrom<String> for HistoryPosition {
                 version: version.parse().ok()?,
             })
         });
-        parsed.ok_or("must be the field position of the previous response")
+        parsed.ok_or(message!(
+            "parameter_position",
+            "must be the field position of the previous response"
+        ))
     }
 }

@@ -1,5 +1,6 @@
 //! Drafts of config entries. No type has `Debug`, so that none can be logged.
 
+use rollcall_protocol::message::Message;
 use serde::{Deserialize, Serialize};
 
 /// `/api/configs/drafts`.
@@ -45,7 +46,7 @@ pub struct DraftSummary {
 pub struct DraftDescription {
     #[serde(flatten)]
     pub summary: DraftSummary,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
     pub stale: bool,
     /// What an approval publishes with the content. An existing entry keeps all but its data key.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -82,5 +83,5 @@ pub struct DraftProposal {
     /// Only for those who may read the entry.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
 }

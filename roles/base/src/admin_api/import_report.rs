@@ -1,5 +1,7 @@
 //! What a batch of config entries does to the store. The admin API reports it, and commands read it.
 
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use serde::{Deserialize, Serialize};
 
 /// What an import does with one entry.
@@ -46,34 +48,37 @@ pub struct ImportReport {
     pub uncompared: usize,
     /// What the author should check, such as a syntax error.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
 }
 
 impl ImportReport {
     /// Explains the conflicts with entries that the caller may not read, if there are any.
-    pub fn uncompared_note(&self) -> Option<String> {
+    pub fn uncompared_note(&self) -> Option<Message> {
         let count = self.uncompared;
         (count > 0).then(|| {
-            format!(
-                "existing entries that count as different because you may not read them: {count}"
+            message!(
+                "import_unreadable_count",
+                "existing entries that count as different because you may not read them: {count}",
+                count
             )
         })
     }
 
     /// Why the store cannot take all of the entries.
-    pub fn lack_of_room(&self) -> Option<String> {
+    pub fn lack_of_room(&self) -> Option<Message> {
         let entries = self.actions.iter().filter(|it| **it == ImportAction::Create).count();
         let [bytes, memory] = [self.added_bytes, self.added_memory_bytes]
             .map(|it| usize::try_from(it).unwrap_or_default());
         if entries > self.free_entries || bytes > self.free_bytes {
-            return Some(format!(
-                "the import adds {entries} entries and {bytes} bytes, but the store has room for {} entries and {} bytes",
-                self.free_entries, self.free_bytes
+            return Some(message!(
+                "import_no_room",
+                "the import adds {entries} entries and {bytes} bytes, but the store has room for {free_entries} entries and {free_bytes} bytes",
+                entries,
+                bytes,
+                free_entries = self.free_entries,
+                free_bytes = self.free_bytes
             ));
         }
-        (memory > self.free_memory_bytes).then(|| format!(
-            "the import takes {memory} bytes of memory, but the memory budget of the smallest node has room for {}; delete entries or add memory",
-            self.free_memory_bytes
-        ))
+        (memory > self.free_memory_bytes).then(|| message!("import_no_memory", "the import takes {memory} bytes of memory, but the memory budget of the smallest node has room for {free_bytes}; delete entries or add memory", memory, free_bytes = self.free_memory_bytes))
     }
 }

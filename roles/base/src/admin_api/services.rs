@@ -46,7 +46,7 @@ impl ServiceEntry {
 }
 
 /// The sums over all matching services.
-#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct ServiceTotals {
     pub services: u64,
     pub publishers: u64,

@@ -1,6 +1,8 @@
 //! The remote data centers, and the scale of `lastRefTime`.
 
 use rollcall_meta_core::auth::Pattern;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use serde::{Deserialize, Serialize};
 
 /// `/api/centers`.
@@ -43,9 +45,9 @@ pub struct CenterHealth {
     pub stale: u64,
     /// The oldest problem of each node, oldest first.
     pub problems: Vec<CenterFault>,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
     /// The session nodes whose state is not known, each with the reason.
-    pub unknown_nodes: Vec<String>,
+    pub unknown_nodes: Vec<Message>,
 }
 
 /// The states of a remote data center, from best to worst.
@@ -82,26 +84,46 @@ impl CenterState {
 #[serde(rename_all = "camelCase")]
 pub struct CenterFault {
     pub state: CenterState,
-    pub cause: String,
+    pub cause: Message,
     /// How long it has lasted.
     pub age_ms: u64,
     /// One affected service, unless all are.
-    pub service: Option<String>,
+    pub service: Option<Message>,
     /// The names of the affected nodes. Empty on a standalone node.
     pub nodes: Vec<String>,
 }
 
 impl CenterHealth {
     /// One sentence for each problem, and one for the nodes that did not report.
-    pub fn notices(&self) -> Vec<String> {
+    pub fn notices(&self) -> Vec<Message> {
         let problems = self.problems.iter().map(|it| {
-            let mut text = format!("{} for {} s", it.state.as_str(), it.age_ms / 1_000);
-            text.extend((!it.nodes.is_empty()).then(|| format!(" on {}", it.nodes.join(", "))));
-            text.extend(it.service.iter().map(|service| format!(", including {service}")));
-            format!("{text}: {}", it.cause)
+            let (state, seconds) = (it.state, it.age_ms / 1_000);
+            let mut fault = message!("center_fault", "{state} for {seconds} s", state, seconds);
+            if !it.nodes.is_empty() {
+                fault = message!(
+                    "center_fault_on",
+                    "{fault} on {nodes}",
+                    fault,
+                    nodes = it.nodes.join(", ")
+                );
+            }
+            if let Some(service) = &it.service {
+                fault = message!(
+                    "center_fault_including",
+                    "{fault}, including {service}",
+                    fault,
+                    service
+                );
+            }
+            Message::about(fault, it.cause.clone())
         });
-        let unknown = (!self.unknown_nodes.is_empty())
-            .then(|| format!("state unknown on {}", self.unknown_nodes.join(", ")));
+        let unknown = (!self.unknown_nodes.is_empty()).then(|| {
+            message!(
+                "center_state_unknown",
+                "state unknown on {nodes}",
+                nodes = Message::enumerate(self.unknown_nodes.clone())
+            )
+        });
         problems.chain(unknown).collect()
     }
 }
@@ -135,4 +157,17 @@ impl RemoteCenter {
 pub struct TimeScaleSetting {
     /// `milliseconds` or `legacy`.
     pub scale: String,
+}
+
+impl ToMessage for CenterState {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::Idle => message!("center_idle", "idle"),
+            Self::Current => message!("center_current", "current"),
+            Self::Unknown => message!("center_state_unclear", "unknown"),
+            Self::Stale => message!("center_stale", "stale"),
+            Self::Refused => message!("center_refused", "refused"),
+            Self::Disconnected => message!("center_disconnected", "disconnected"),
+        }
+    }
 }

@@ -24,6 +24,9 @@ pub enum Error {
     /// The node refused the request.
     #[error("{0}")]
     Refused(String),
+    /// What the request names does not exist.
+    #[error("{0}")]
+    Missing(String),
     /// A failure followed by its consequences, one line each.
     #[error("{}", .0.join("; "))]
     Explained(Vec<String>),

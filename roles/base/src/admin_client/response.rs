@@ -41,6 +41,7 @@ pub struct AdminResponse {
 struct FailureFields {
     success: Option<Value>,
     message: Option<Value>,
+    code: Option<Value>,
 }
 
 impl AdminResponse {
@@ -79,6 +80,20 @@ impl AdminResponse {
     pub fn message(&self) -> Option<String> {
         let message = self.failure_fields().message?;
         message.as_str().filter(|it| !it.trim().is_empty()).map(quoted)
+    }
+
+    /// Whether the node has failed the request with one of these codes.
+    pub fn has_code(&self, codes: &[&str]) -> bool {
+        self.failure_fields().code.is_some_and(|code| codes.iter().any(|it| code == *it))
+    }
+
+    /// Whether the path is served, and its object does not exist.
+    pub fn lacks_object(&self) -> bool {
+        // A node of 0.13.0 sends no code.
+        let lacks_path = |why: String| {
+            self.has_code(&["no_such_path"]) || why.starts_with("no such path on this port")
+        };
+        self.status == 404 && !self.message().is_none_or(lacks_path)
     }
 
     /// The start of the body, for an error.

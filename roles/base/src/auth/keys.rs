@@ -9,6 +9,7 @@ use rollcall_cluster::link::Secret;
 use rollcall_io::encryption::{KeyId, KeyUse, Keyring};
 use rollcall_io::file::{read_if_exists, replace};
 use rollcall_io::host::random_bytes;
+use rollcall_protocol::message;
 
 use crate::config::Config;
 use crate::encrypted_file::{EncryptedFile, FileSealer};
@@ -30,11 +31,12 @@ pub fn keep_undecoded_secret(config: &mut Config, data: &Path, is_member: bool) 
         return replace(&marker, b"").map_err(io::Error::other);
     }
     config.cluster.secret = undecoded;
-    let warning = "[cluster] secret_file has a byte order mark, which is part of this node's secret; a node with an empty data \
-                   directory ignores the mark and cannot join: save the file as UTF-8 without it and restart all nodes together, \
-                   which changes the secrets of all access keys";
+    let warning = message!(
+        "secret_has_mark",
+        "[cluster] secret_file has a byte order mark, which is part of this node's secret; a node with an empty data directory ignores the mark and cannot join: save the file as UTF-8 without it and restart all nodes together, which changes the secrets of all access keys"
+    );
     tracing::warn!(target: "rollcall", "{warning}");
-    config.input_warnings.push(warning.to_owned());
+    config.input_warnings.push(warning);
     Ok(())
 }
 

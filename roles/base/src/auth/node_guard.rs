@@ -17,6 +17,7 @@ use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{
     AccessKey, LoginLink, PasswordClaim, PasswordHash, PasswordMatch, Proof,
 };
+use rollcall_protocol::message;
 use rollcall_protocol::nacos::credentials::is_nacos_token;
 use rollcall_protocol::refusal::{Denial, Refusal, RefusalKind};
 
@@ -42,9 +43,10 @@ impl From<PasswordDelay> for Refusal {
     fn from(delay: PasswordDelay) -> Self {
         match delay {
             PasswordDelay::Throttled(wait) => Self::throttled(wait),
-            PasswordDelay::Busy => {
-                Self::new(RefusalKind::Busy, "too many logins are being checked; retry")
-            }
+            PasswordDelay::Busy => Self::new(
+                RefusalKind::Busy,
+                message!("too_many_logins", "too many logins are being checked; retry"),
+            ),
         }
     }
 }

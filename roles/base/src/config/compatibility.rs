@@ -5,6 +5,8 @@
 use super::Config;
 use super::listen::{Listen, ListenOrOff};
 use super::settings::RawSettings;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 impl Config {
     /// Moves listeners at their default address out of the way of the configured Bolt and HTTP listeners.
@@ -42,17 +44,24 @@ impl Config {
     }
 
     /// One warning for each adjustment and each deprecated key.
-    pub(super) fn compatibility_warnings(&self) -> impl Iterator<Item = String> {
+    pub(super) fn compatibility_warnings(&self) -> impl Iterator<Item = Message> {
         let deprecated = self.admin.allow_unauthenticated_admin.map(|is_allowed| {
             let advice = if is_allowed {
-                "set [admin] token instead, or add \"http\" to [access] open"
+                message!(
+                    "deprecated_admin_advice",
+                    "set [admin] token instead, or add \"http\" to [access] open"
+                )
             } else {
-                "remove it; false is the default"
+                message!("deprecated_default_advice", "remove it; false is the default")
             };
-            format!("[admin] allow_unauthenticated_admin is deprecated: {advice}")
+            message!(
+                "deprecated_admin_setting",
+                "[admin] allow_unauthenticated_admin is deprecated: {advice}",
+                advice
+            )
         });
         let displaced = self.displaced.iter().map(|key| {
-            format!("{key} is off because another listener uses its default port: set it to a free address or to \"off\"")
+            message!("default_port_taken", "{key} is off because another listener uses its default port: set it to a free address or to \"off\"", key)
         });
         deprecated.into_iter().chain(displaced)
     }

@@ -9,6 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::settings::RawSettings;
+use rollcall_protocol::message;
 
 /// The variable that replaces the default of `[node] data_dir`.
 pub(super) const DEFAULT_VARIABLE: &str = "ROLLCALL_DEFAULT_DATA_DIR";
@@ -30,9 +31,12 @@ pub(super) fn choose(settings: &mut RawSettings, given: Option<PathBuf>) -> Path
         return in_file.into();
     };
     if !settings.is_for_command && !is_same_directory(Path::new(&in_file), &default) {
-        settings.warn(format!(
-            "[node] data_dir = {in_file} is ignored and {} is used, because {obstacle}",
-            default.display()
+        settings.warn(message!(
+            "data_dir_ignored",
+            "[node] data_dir = {configured} is ignored and {used} is used, because {obstacle}",
+            obstacle,
+            configured = in_file.to_string(),
+            used = default.to_string_lossy()
         ));
     }
     default

@@ -79,7 +79,7 @@ fn read_password(source: Source, settings: &mut RawSettings) -> (String, Option<
             let text = read_text(&path).map_err(|error| format!("cannot be read: {error}"));
             let password = text.and_then(|text| {
                 let line = text.trim_end_matches(['\r', '\n']);
-                check_password(line).map(|()| line.to_owned())
+                check_password(line).map(|()| line.to_owned()).map_err(String::from)
             });
             let reject =
                 |why: String| settings.reject_text(origin, path.display().to_string(), &why);

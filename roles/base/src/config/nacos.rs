@@ -4,6 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use rollcall_core::limits;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::nacos::{ContextPath, Visibility};
 use serde::Serialize;
 
@@ -74,7 +76,7 @@ impl NacosConfig {
     }
 
     /// Warns if SDKs that are given the HTTP address do not reach the gRPC port.
-    pub(super) fn misplaced_grpc_warning(&self) -> Option<String> {
+    pub(super) fn misplaced_grpc_warning(&self) -> Option<Message> {
         let (ListenOrOff::At(http), ListenOrOff::At(grpc)) = (self.http, self.grpc) else {
             return None;
         };
@@ -88,12 +90,22 @@ impl NacosConfig {
         let is_hidden = grpc.is_loopback() && !http.is_loopback();
         let advice = match expected {
             Some(expected) if expected.overlaps(grpc) && !is_hidden => return None,
-            Some(expected) => format!("set grpc to {expected}"),
-            None => format!("set http to a port up to {}", u16::MAX - GRPC_PORT_OFFSET),
+            Some(expected) => {
+                message!("grpc_advice", "set grpc to {address}", address = expected.to_string())
+            }
+            None => message!(
+                "http_port_advice",
+                "set http to a port up to {port}",
+                port = u16::MAX - GRPC_PORT_OFFSET
+            ),
         };
-        Some(format!(
-            "[nacos] grpc = {grpc} is not where Nacos SDKs look for it: they use the host of [nacos] http = {http} \
-             and its port plus {GRPC_PORT_OFFSET}; {advice}"
+        Some(message!(
+            "grpc_misplaced",
+            "[nacos] grpc = {grpc} is not where Nacos SDKs look for it: they use the host of [nacos] http = {http} and its port plus {offset}; {advice}",
+            advice,
+            grpc = grpc.to_string(),
+            http = http.to_string(),
+            offset = GRPC_PORT_OFFSET
         ))
     }
 

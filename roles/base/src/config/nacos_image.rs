@@ -7,7 +7,7 @@ use rollcall_protocol::encoding::saved_text::{trim, unquote};
 use super::misspelled::is_service_link;
 
 /// How to get what the variables in `LOGIN_SWITCHES` ask for.
-pub const LOGIN_ADVICE: &str = "to require logins, set ROLLCALL__ACCESS__FIRST_PASSWORD or ROLLCALL__ACCESS__FIRST_PASSWORD_FILE";
+const LOGIN_ADVICE: &str = "to require logins, set ROLLCALL__ACCESS__FIRST_PASSWORD or ROLLCALL__ACCESS__FIRST_PASSWORD_FILE";
 /// Spring also reads each property of Nacos from the variable with its name.
 const LOGIN_SWITCHES: &str = "NACOS_AUTH_ENABLE NACOS_AUTH_ENABLED NACOS_AUTH_ADMIN_ENABLE NACOS_AUTH_CONSOLE_ENABLE \
     NACOS_CORE_AUTH_ENABLED NACOS_CORE_AUTH_ADMIN_ENABLED NACOS_CORE_AUTH_CONSOLE_ENABLED";

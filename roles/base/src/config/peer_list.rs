@@ -6,6 +6,7 @@
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 use rollcall_io::host::interfaces::all_addresses;
+use rollcall_protocol::message;
 
 use super::Config;
 use super::advertise::Advertise;
@@ -22,9 +23,7 @@ impl Config {
             if self.access.open.is_none() && !settings.is_for_command {
                 self.access.open = Some(Default::default());
                 settings.warn(
-                    "[access] open is not set, so every client needs an access key: set open = [\"bolt\", \"nacos\"] \
-                     (ROLLCALL__ACCESS__OPEN=bolt,nacos) to allow all clients, or open = [] to confirm"
-                        .to_owned(),
+                    message!("open_not_set", "[access] open is not set, so every client needs an access key: set open = [\"bolt\", \"nacos\"] (ROLLCALL__ACCESS__OPEN=bolt,nacos) to allow all clients, or open = [] to confirm"),
                 );
             }
         }

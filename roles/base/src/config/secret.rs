@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use rollcall_cluster::link::Secret;
 use rollcall_core::limits;
 use rollcall_protocol::encoding::saved_text;
+use rollcall_protocol::message;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
 use super::error::SettingOrigin;
@@ -107,8 +108,11 @@ fn without_quotes_of_key(text: String, path: &Path, settings: &mut RawSettings) 
     if !settings.is_for_command || unquoted == trimmed || !unquoted.contains(':') {
         return text;
     }
-    settings
-        .warn(format!("the quotes around the text in {} are ignored; remove them", path.display()));
+    settings.warn(message!(
+        "file_quotes_ignored",
+        "the quotes around the text in {path} are ignored; remove them",
+        path = path.to_string_lossy()
+    ));
     unquoted.to_owned()
 }
 
@@ -146,10 +150,7 @@ pub(super) fn read_cluster_secret(settings: &mut RawSettings) -> ConfiguredSecre
 /// The quotes cannot be dropped, because the secrets of all access keys are derived from them too.
 fn warn_of_quoted_secret(bytes: &[u8], path: &Path, settings: &mut RawSettings) {
     if str::from_utf8(bytes.trim_ascii()).is_ok_and(|it| saved_text::unquote(it) != it) {
-        settings.warn(format!(
-            "the quotes in {} are part of the cluster secret; all nodes must have them, or none",
-            path.display()
-        ));
+        settings.warn(message!("secret_has_quotes", "the quotes in {path} are part of the cluster secret; all nodes must have them, or none", path = path.to_string_lossy()));
     }
 }
 
@@ -173,16 +174,26 @@ pub(super) fn read_secret_file(
     }
     let mode = metadata.mode() & 0o777;
     if mode & TOO_OPEN != 0 {
-        let problem = format!("is accessible to other users (mode {mode:o}): run chmod 600 on it");
+        let problem = message!(
+            "file_mode",
+            "is accessible to other users (mode {mode}): run chmod 600 on it",
+            mode = format_args!("{mode:o}")
+        );
         // Kubernetes and Compose choose the mode of a secret, and mount it read-only into one container.
         let is_read_only =
             statvfs(path).is_ok_and(|it| it.f_flag.contains(StatVfsMountFlags::RDONLY));
         if !is_read_only || mode & 0o002 != 0 {
-            return Err(problem);
+            return Err(problem.into());
         }
         // A sandbox makes the host's own files read-only, but only for this process.
         if fs::metadata("/").is_ok_and(|root| root.dev() == metadata.dev()) {
-            settings.warn(format!("{key} = {} {problem}", path.display()));
+            settings.warn(message!(
+                "about_setting",
+                "{key} = {path} {problem}",
+                key,
+                problem,
+                path = path.to_string_lossy()
+            ));
         }
     }
     if metadata.len() > 2 * limits::LINK_SECRET_BYTES_MAX as u64 {

@@ -14,6 +14,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use rollcall_protocol::encoding::saved_text;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 use super::error::{ConfigError, ConfigErrors, SettingOrigin, environment_variable};
 use super::nacos_image::NacosImageVariables;
@@ -54,7 +56,7 @@ pub struct RawSettings {
     /// The keys that were read and had a value.
     set: BTreeSet<(&'static str, &'static str)>,
     errors: Vec<ConfigError>,
-    warnings: Vec<String>,
+    warnings: Vec<Message>,
     /// The variables that may be misspelled settings, with the result of [`misspelled::suspect`].
     suspects: BTreeMap<String, String>,
     /// The variables that resemble the variable of a credential, with that variable.
@@ -322,12 +324,12 @@ impl RawSettings {
     }
 
     /// Records a setting that is accepted, but may not be what was meant.
-    pub(super) fn warn(&mut self, warning: String) {
+    pub(super) fn warn(&mut self, warning: Message) {
         self.warnings.push(warning);
     }
 
     /// Returns the warnings, or all errors, including unknown keys and sections.
-    pub fn finish(mut self) -> Result<Vec<String>, ConfigErrors> {
+    pub fn finish(mut self) -> Result<Vec<Message>, ConfigErrors> {
         self.warn_of_misspelled_variables();
         self.reject_misspelled_credentials();
         self.reject_unknown_sections();
@@ -373,10 +375,18 @@ impl RawSettings {
                 return Some(trimmed.to_owned());
             }
             // Another name would be another cluster, with other secrets for its access keys.
-            ("cluster", "name") => (trimmed, "part of the name; all nodes must have them, or none"),
-            _ => (unquoted, "ignored; remove them"),
+            ("cluster", "name") => (
+                trimmed,
+                message!("quotes_in_name", "part of the name; all nodes must have them, or none"),
+            ),
+            _ => (unquoted, message!("quotes_ignored", "ignored; remove them")),
         };
-        self.warn(format!("the quotes around the value of {variable} are {effect}"));
+        self.warn(message!(
+            "variable_quotes",
+            "the quotes around the value of {variable} are {effect}",
+            variable,
+            effect
+        ));
         Some(plain.to_owned())
     }
 
@@ -388,7 +398,12 @@ impl RawSettings {
             if let Some(intended) =
                 misspelled::intended(&name, self.keys()).filter(|it| !is_set(it))
             {
-                self.warn(format!("the variable {variable} is ignored; did you mean {intended}?"));
+                self.warn(message!(
+                    "variable_misspelled",
+                    "the variable {variable} is ignored; did you mean {intended}?",
+                    variable,
+                    intended
+                ));
             }
         }
     }
@@ -397,7 +412,12 @@ impl RawSettings {
     fn reject_misspelled_credentials(&mut self) {
         for (variable, nearest) in std::mem::take(&mut self.misspelled_credentials) {
             if self.is_for_command {
-                self.warn(format!("the variable {variable} is ignored; did you mean {nearest}?"));
+                self.warn(message!(
+                    "variable_misspelled",
+                    "the variable {variable} is ignored; did you mean {intended}?",
+                    variable,
+                    intended = nearest
+                ));
             } else {
                 let origin = SettingOrigin::Environment(variable);
                 self.errors.push(ConfigError::UnknownKey { origin, nearest });

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rollcall_meta_core::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
+use rollcall_protocol::message;
 
 use super::archive::Export;
 
@@ -17,8 +18,11 @@ pub fn move_to_default(export: &mut Export, is_default: impl Fn(&str) -> bool) {
     }
     let aliases: BTreeSet<_> = moved.iter().map(|it| it.key().namespace()).collect();
     export.warnings.extend(aliases.into_iter().map(|id| {
-        format!(
-            "{id}: its entries go to namespace {DEFAULT_NAMESPACE}, which clients mean by this id"
+        message!(
+            "import_alias",
+            "{id}: its entries go to namespace {namespace}, which clients mean by this id",
+            id,
+            namespace = DEFAULT_NAMESPACE
         )
     }));
     let keys = export.entries.iter().map(|it| it.key().clone());
@@ -29,8 +33,11 @@ pub fn move_to_default(export: &mut Export, is_default: impl Fn(&str) -> bool) {
         match export.entries.get(position) {
             None => export.entries.push(entry),
             Some(first) if first.has_same_value(&entry) => {}
-            Some(first) => export.invalid.push(format!(
-                "{name}: it differs from {first}, which clients take for the same entry"
+            Some(first) => export.invalid.push(message!(
+                "import_alias_differs",
+                "{name}: it differs from {first}, which clients take for the same entry",
+                name,
+                first = first.to_string()
             )),
         }
     }

@@ -13,6 +13,8 @@ use std::path::Path;
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, dump};
 use rollcall_protocol::encoding::saved_text;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 
 use super::archive::{
     self, Export, FileSet, FolderFiles, Grouping, ReadOptions, Source, UnlistedFiles, ZippedFiles,
@@ -23,8 +25,10 @@ use super::kind::has_extension;
 const CHUNK_BYTES: u64 = 64 << 10;
 /// How Nacos begins the name of an export.
 const EXPORT_PREFIX: &str = "nacos_config_export";
-const NEEDS_GROUP: &str = "it is neither a zip file nor a SQL dump (*.sql); to import it as one \
-                           entry, choose its group (--group DEFAULT_GROUP)";
+const NEEDS_GROUP: Message = message!(
+    "file_needs_group",
+    "it is neither a zip file nor a SQL dump (*.sql); to import it as one entry, choose its group (--group DEFAULT_GROUP)"
+);
 
 /// Where the entries go.
 #[derive(Clone, Copy, Debug, Default)]
@@ -70,7 +74,7 @@ impl<'a> BundleReader<'a> {
     }
 
     /// Adds a file or a folder. The error says why all of it is unusable.
-    pub fn add_path(&mut self, path: &Path) -> Result<(), String> {
+    pub fn add_path(&mut self, path: &Path) -> Result<(), Message> {
         let name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy();
         if path.is_dir() {
             let part = self.read_files(
@@ -80,17 +84,14 @@ impl<'a> BundleReader<'a> {
             )?;
             return self.merge(&name, part);
         }
-        let file = File::open(path).map_err(|error| error.to_string())?;
+        let file = File::open(path).map_err(Message::verbatim)?;
         self.add_file(&name, &mut BufReader::new(file))
     }
 
     /// Adds a file. For a zip file, the caller reserves [`archive::directory_memory_bytes`] first.
-    pub fn add_file(&mut self, name: &str, source: &mut dyn Source) -> Result<(), String> {
+    pub fn add_file(&mut self, name: &str, source: &mut dyn Source) -> Result<(), Message> {
         let mut head = Vec::new();
-        source
-            .take(packing::HEAD_BYTES)
-            .read_to_end(&mut head)
-            .map_err(|error| error.to_string())?;
+        source.take(packing::HEAD_BYTES).read_to_end(&mut head).map_err(Message::verbatim)?;
         if matches!(*head, [b'P', b'K', 3..=7, 4..=8, ..]) || has_extension(name, "zip") {
             self.has_zip_file = true;
             let part = self.read_files(
@@ -101,7 +102,11 @@ impl<'a> BundleReader<'a> {
             return self.merge(name, part);
         }
         if let Some(packer) = packing::packer(&head) {
-            return Err(format!("it is packed with {packer}; unpack it first"));
+            return Err(message!(
+                "file_packed",
+                "it is packed with {packer}; unpack it first",
+                packer
+            ));
         }
         // A pipe cannot be rewound.
         let source = &mut head.as_slice().chain(source);
@@ -112,22 +117,30 @@ impl<'a> BundleReader<'a> {
                 Ok(dump) if is_dump || !dump.configs.is_empty() || !dump.tenants.is_empty() => {
                     rows::to_export(name, dump, self.target.namespace)?
                 }
-                Ok(_) => return Err(NEEDS_GROUP.to_owned()),
-                Err(error) if is_dump || error.is_dump => return Err(error.to_string()),
-                Err(error) => return Err(format!("{NEEDS_GROUP}; as SQL, it fails on {error}")),
+                Ok(_) => return Err(NEEDS_GROUP),
+                Err(error) if is_dump || error.is_dump => return Err(error.to_message()),
+                Err(error) => {
+                    return Err(message!(
+                        "file_fails_as_sql",
+                        "{cause}; as SQL, it fails on {error}",
+                        cause = NEEDS_GROUP,
+                        error
+                    ));
+                }
             },
         };
         self.merge(name, part)
     }
 
     /// Like [`Self::add_file`], for one of several files that were selected together, as all files of a folder are.
-    pub fn add_selected(&mut self, name: &str, source: &mut dyn Source) -> Result<(), String> {
+    pub fn add_selected(&mut self, name: &str, source: &mut dyn Source) -> Result<(), Message> {
         let is_container = has_extension(name, "zip") || has_extension(name, "sql");
         match archive::other_than_config(name) {
             Some(kind) if !is_container || name.starts_with('.') => {
-                self.bundle
-                    .warnings
-                    .push(format!("{name:.512}: {}", archive::ignored_remark(kind)));
+                self.bundle.warnings.push(Message::about(
+                    format_args!("{name:.512}"),
+                    archive::ignored_remark(kind),
+                ));
                 Ok(())
             }
             _ => self.add_file(name, source),
@@ -155,7 +168,7 @@ impl<'a> BundleReader<'a> {
         files: &mut dyn FileSet,
         without_group: Grouping<'a>,
         is_from_nacos: bool,
-    ) -> Result<Export, String> {
+    ) -> Result<Export, Message> {
         let options = ReadOptions {
             namespace: self.target.namespace.unwrap_or_default(),
             grouping: self.target.group.map_or(without_group, Grouping::Single),
@@ -170,47 +183,55 @@ impl<'a> BundleReader<'a> {
         group: &str,
         name: &str,
         source: &mut dyn Read,
-    ) -> Result<Export, String> {
+    ) -> Result<Export, Message> {
         let (mut bytes, limit) = (Vec::new(), limits::CONFIG_CONTENT_BYTES_MAX);
         while bytes.len() <= limit {
-            match source.take(CHUNK_BYTES).read_to_end(&mut bytes).map_err(|it| it.to_string())? {
+            match source.take(CHUNK_BYTES).read_to_end(&mut bytes).map_err(Message::verbatim)? {
                 0 => break,
                 // The buffer doubles, and is then copied into the entry.
                 count => self.require_memory(3 * count)?,
             }
         }
         let content = match bytes.len() > limit {
-            true => Err(format!("too large: limit is {limit} bytes")),
-            false => saved_text::exact_utf8(bytes).map_err(|why| format!("the content {why}")),
+            true => Err(message!("file_too_large", "too large: limit is {limit} bytes", limit)),
+            false => saved_text::exact_utf8(bytes)
+                .map_err(|why| message!("content_encoding", "the content {why}", why)),
         };
         let entry = content.and_then(|content| {
             let key = ConfigKey::new(self.target.namespace.unwrap_or_default(), group, name);
-            ImportedAttributes::default().entry(key.map_err(|it| it.to_string())?, content.into())
+            ImportedAttributes::default().entry(key.map_err(|it| it.to_message())?, content.into())
         });
         let mut part = Export::default();
         match entry {
             Ok(entry) => part.entries.push(entry),
-            Err(why) => part.invalid.push(format!("{name}: {why}")),
+            Err(why) => part.invalid.push(Message::about(name, why)),
         }
         Ok(part)
     }
 
-    fn merge(&mut self, name: &str, part: Export) -> Result<(), String> {
+    fn merge(&mut self, name: &str, part: Export) -> Result<(), Message> {
         if part.entries.is_empty() && part.invalid.is_empty() && part.namespaces.is_empty() {
             self.has_empty_part = true;
-            self.bundle.warnings.push(format!("{name}: it has no entry"));
+            self.bundle.warnings.push(message!(
+                "file_without_entries",
+                "{name}: it has no entry",
+                name
+            ));
         }
         for entry in part.entries {
             if self.target.group.is_some_and(|it| it != entry.key().group()) {
-                return Err(
-                    "it names the groups of its entries, so choose none (omit --group)".into()
-                );
+                return Err(message!(
+                    "file_names_groups",
+                    "it names the groups of its entries, so choose none (omit --group)"
+                ));
             }
             let key = entry.key().to_string();
             if let Some(&position) = self.positions.get(&key) {
                 if !self.bundle.entries[position].has_same_value(&entry) {
-                    return Err(format!(
-                        "two files define {key} differently; import them into different namespaces or groups"
+                    return Err(message!(
+                        "import_defined_twice",
+                        "two files define {key} differently; import them into different namespaces or groups",
+                        key
                     ));
                 }
                 continue;
@@ -222,8 +243,11 @@ impl<'a> BundleReader<'a> {
         }
         let (entries, bytes) = (limits::CONFIG_ENTRIES_MAX, limits::CONFIG_TOTAL_BYTES_MAX);
         if self.bundle.entries.len() > entries || self.content_bytes > bytes {
-            return Err(format!(
-                "the import is too large: limit is {entries} entries and {bytes} bytes"
+            return Err(message!(
+                "import_too_large",
+                "the import is too large: limit is {entries} entries and {bytes} bytes",
+                entries,
+                bytes
             ));
         }
         self.bundle.namespaces.extend(part.namespaces);
@@ -232,8 +256,10 @@ impl<'a> BundleReader<'a> {
         Ok(())
     }
 
-    fn require_memory(&mut self, bytes: usize) -> Result<(), &'static str> {
-        (self.reserve)(bytes).then_some(()).ok_or("there is not enough memory to read it")
+    fn require_memory(&mut self, bytes: usize) -> Result<(), Message> {
+        (self.reserve)(bytes)
+            .then_some(())
+            .ok_or(message!("file_memory_to_read", "there is not enough memory to read it"))
     }
 }
 

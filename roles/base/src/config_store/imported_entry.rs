@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use rollcall_meta_core::config_store::{ConfigAttributes, ConfigEntry, ConfigKey};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 
 use super::kind::known_kind;
 
@@ -18,9 +20,12 @@ pub(super) struct ImportedAttributes<'a> {
 
 impl ImportedAttributes<'_> {
     /// The entry, with 0 as its times, or why the store cannot take it. An attribute that is not given is empty.
-    pub(super) fn entry(&self, key: ConfigKey, content: Arc<str>) -> Result<ConfigEntry, String> {
+    pub(super) fn entry(&self, key: ConfigKey, content: Arc<str>) -> Result<ConfigEntry, Message> {
         if content.trim_ascii().is_empty() {
-            return Err("the content is empty, which Nacos clients treat as a missing entry".into());
+            return Err(message!(
+                "content_empty",
+                "the content is empty, which Nacos clients treat as a missing entry"
+            ));
         }
         let kind = self.kind.map_or("", |it| known_kind(it).unwrap_or(it));
         let attributes = ConfigAttributes {
@@ -31,6 +36,6 @@ impl ImportedAttributes<'_> {
         ConfigEntry::new(key, content, attributes, 0)
             .and_then(|it| it.with_tags(self.tags.unwrap_or_default()))
             .and_then(|it| it.with_data_key(self.data_key.unwrap_or_default()))
-            .map_err(|refusal| refusal.to_string())
+            .map_err(|refusal| refusal.to_message())
     }
 }

@@ -1,6 +1,8 @@
 //! The types of config entries, as people and file names spell them.
 
 use rollcall_meta_core::config_store::ConfigEntry;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 /// Nacos's types, each with its other file extension.
 pub const KINDS: [(&str, &str); 7] = [
@@ -14,10 +16,16 @@ pub const KINDS: [(&str, &str); 7] = [
 ];
 
 /// The type with this name or file extension.
-pub fn known_kind(text: &str) -> Result<&'static str, String> {
+pub fn known_kind(text: &str) -> Result<&'static str, Message> {
     let is = |name: &str| name.eq_ignore_ascii_case(text);
     let found = KINDS.iter().find(|(kind, other)| is(kind) || is(other));
-    let error = || format!("the type must be one of {}", KINDS.map(|it| it.0).join(", "));
+    let error = || {
+        message!(
+            "type_unknown",
+            "the type must be one of {types}",
+            types = KINDS.map(|it| it.0).join(", ")
+        )
+    };
     found.map(|(kind, _)| *kind).ok_or_else(error)
 }
 

@@ -15,6 +15,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, Interrupted};
 use rollcall_meta_core::config_store::ConfigEntry;
+use rollcall_protocol::message;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use rollcall_protocol::support::transfer_memory::{
     TransferKind, TransferMemory, TransferReservation,
@@ -29,7 +30,13 @@ const EXPORT_BUFFER_BYTES: usize = 1 << 20;
 
 /// The refusal of a transfer that has waited in vain.
 pub fn no_memory() -> Refusal {
-    Refusal::new(RefusalKind::Busy, "the memory for large requests and responses is in use; retry")
+    Refusal::new(
+        RefusalKind::Busy,
+        message!(
+            "large_memory_busy",
+            "the memory for large requests and responses is in use; retry"
+        ),
+    )
 }
 
 /// A zip file that a thread compresses while it is sent. `permit` is held until that thread ends.
@@ -57,7 +64,7 @@ pub async fn export_body(
                 Err(TryRecvError::Disconnected) => break,
             }
         }
-        Err(Interrupted("the export did not finish; retry".to_owned()))
+        Err(Interrupted(message!("export_unfinished", "the export did not finish; retry")))
     });
     body.await.map_err(|it| Refusal::new(RefusalKind::Unavailable, it.0))
 }
@@ -123,8 +130,10 @@ impl ImportMemory {
         let limit = self.node.limit() / Self::STEP_BYTES * Self::STEP_BYTES;
         self.used = self.used.saturating_add(bytes);
         if self.used > limit {
-            let message = format!(
-                "the unpacked file is too large for this node's memory: limit is {limit} bytes; use `rollcall config import`"
+            let message = message!(
+                "file_unpacked_too_large",
+                "the unpacked file is too large for this node's memory: limit is {limit} bytes; use `rollcall config import`",
+                limit
             );
             return Err(Refusal::new(RefusalKind::TooLarge, message));
         }

@@ -22,8 +22,8 @@ use rollcall_io::tls::PeerCertificate;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::AccessKeys;
 use rollcall_meta_core::auth::closed::is_closed;
-use rollcall_protocol::proxy;
 use rollcall_protocol::support::networks::Networks;
+use rollcall_protocol::{message, proxy};
 
 use super::browser::is_from_browser;
 use super::reply::ApiError;
@@ -164,7 +164,10 @@ impl AccessPolicy {
             Ok(())
         } else {
             Err(ApiError::Forbidden {
-                why: "clients on other hosts are not allowed: create an access key (`rollcall access add-key`), or add \"nacos\" to [access] open",
+                why: message!(
+                    "remote_clients_denied",
+                    "clients on other hosts are not allowed: create an access key (`rollcall access add-key`), or add \"nacos\" to [access] open"
+                ),
             })
         }
     }
@@ -265,7 +268,10 @@ impl AccessPolicy {
             Ok(())
         } else {
             Err(ApiError::Misdirected {
-                why: "unknown name in the Host header: use the node's IP address, or add the name to [admin] host_names",
+                why: message!(
+                    "unknown_host",
+                    "unknown name in the Host header: use the node's IP address, or add the name to [admin] host_names"
+                ),
             })
         }
     }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::overrides::{EffectiveInstance, OverrideChange};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use serde::Deserialize;
 
 use super::reply;
@@ -27,16 +29,21 @@ pub fn instances_response(instances: &[EffectiveInstance]) -> HttpResponse {
 
 /// Parses the body of a change. It is JSON whatever its declared type, because `curl -d` declares a
 /// form.
-pub fn parse_override_change(body: &[u8]) -> Result<OverrideChange, String> {
-    let expected = "the body must be a JSON object with enabled, weight, metadata or pinned";
+pub fn parse_override_change(body: &[u8]) -> Result<OverrideChange, Message> {
+    let expected = message!(
+        "override_body",
+        "the body must be a JSON object with enabled, weight, metadata or pinned"
+    );
     // serde would also read the fields from an array.
     if !body.trim_ascii_start().starts_with(b"{") {
-        return Err(expected.to_owned());
+        return Err(expected);
     }
     let body = serde_json::from_slice::<ChangeJson>(body);
-    let body = body.map_err(|error| format!("{expected}: {:.200}", error.to_string()))?;
+    let body = body.map_err(|error| {
+        Message::about(&expected, format!("{:.200}", error.to_string()).into_message())
+    })?;
     if body == ChangeJson::default() {
-        return Err(expected.to_owned());
+        return Err(expected);
     }
     Ok(OverrideChange {
         enabled: body.enabled,

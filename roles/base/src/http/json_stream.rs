@@ -5,6 +5,7 @@ use std::fmt::Display;
 use bytes::Bytes;
 use rollcall_core::limits;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
+use rollcall_protocol::message::Message;
 use serde::Serialize;
 
 use super::reply;
@@ -43,7 +44,7 @@ impl<P: Pacing + 'static> JsonStream<P> {
         let body = HttpBody::produced(async move |sink| {
             let mut out = Self::new(sink, pacing);
             write(&mut out).await;
-            out.finish().await.map_err(|error| Interrupted(error.to_string()))
+            out.finish().await.map_err(|error| Interrupted(Message::verbatim(error)))
         });
         Ok(reply::typed_body(reply::JSON, body.await?))
     }

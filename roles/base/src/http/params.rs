@@ -6,6 +6,8 @@ use hyper::HeaderMap;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use rollcall_core::limits;
 use rollcall_protocol::http::{ParameterError, Parameters, parameters};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 use serde_json::Value;
 
@@ -18,7 +20,7 @@ pub struct Params(Parameters);
 
 impl From<ParameterError> for ApiError {
     fn from(error: ParameterError) -> Self {
-        Self::Invalid { why: error.into() }
+        Self::Invalid { why: error.0 }
     }
 }
 
@@ -115,7 +117,11 @@ pub fn data_info_id(name: &'static str, text: &str) -> Result<DataInfoId, ApiErr
         }
         _ => Err(ApiError::Parameter {
             name,
-            why: format!("must be dataId#@#instanceId#@#group, not {text:?}"),
+            why: message!(
+                "parameter_service",
+                "must be dataId#@#instanceId#@#group, not {text:?}",
+                text
+            ),
         }),
     }
 }
@@ -124,7 +130,10 @@ pub fn data_info_id(name: &'static str, text: &str) -> Result<DataInfoId, ApiErr
 pub fn connection(name: &'static str, text: &str) -> Result<SocketAddr, ApiError> {
     let client = text.split('_').next().unwrap_or_default();
     let parsed = client.parse::<SocketAddr>().map(canonical);
-    parsed.map_err(|_| ApiError::Parameter { name, why: format!("must be ip:port, not {text:?}") })
+    parsed.map_err(|_| ApiError::Parameter {
+        name,
+        why: message!("parameter_connection", "must be ip:port, not {text:?}", text),
+    })
 }
 
 /// Converts an IPv4-mapped IPv6 address to IPv4.
@@ -137,7 +146,7 @@ pub fn ip(name: &'static str, text: &str) -> Result<IpAddr, ApiError> {
     let parsed = text.trim().parse::<IpAddr>();
     parsed.map(|ip| ip.to_canonical()).map_err(|_| ApiError::Parameter {
         name,
-        why: format!("must list IP addresses, not {text:?}"),
+        why: message!("parameter_addresses", "must list IP addresses, not {text:?}", text),
     })
 }
 
@@ -151,14 +160,20 @@ pub fn ips(name: &'static str, text: &str) -> Result<Vec<IpAddr>, ApiError> {
 /// Parses an application name. An empty name is an error, so that it cannot select all clients at
 /// an address by accident.
 pub fn app(name: &'static str, text: &str) -> Result<Name, ApiError> {
-    let invalid = |why: String| Err(ApiError::Parameter { name, why });
+    let invalid = |why: Message| Err(ApiError::Parameter { name, why });
     match text.trim() {
-        "" => {
-            invalid("must name an application; omit it to select all clients at the address".into())
-        }
+        "" => invalid(message!(
+            "parameter_app",
+            "must name an application; omit it to select all clients at the address"
+        )),
         app if app.len() > limits::NAME_BYTES_MAX => {
             let limit = limits::NAME_BYTES_MAX;
-            invalid(format!("must be at most {limit} bytes long, not {}", app.len()))
+            invalid(message!(
+                "parameter_bytes",
+                "must be at most {limit} bytes long, not {count}",
+                limit,
+                count = app.len()
+            ))
         }
         app => Ok(app.into()),
     }
@@ -170,7 +185,12 @@ pub fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, ApiError>
     if items.len() > limit {
         Err(ApiError::Parameter {
             name,
-            why: format!("must list at most {limit} addresses, not {}", items.len()),
+            why: message!(
+                "parameter_address_count",
+                "must list at most {limit} addresses, not {count}",
+                limit,
+                count = items.len()
+            ),
         })
     } else {
         Ok(items)
@@ -180,8 +200,9 @@ pub fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, ApiError>
 /// Parses the body as JSON.
 pub fn json_body(headers: &HeaderMap, body: &[u8]) -> Result<Value, ApiError> {
     check_type(headers, super::reply::JSON)?;
-    serde_json::from_slice(body)
-        .map_err(|error| ApiError::Body { why: format!("is not JSON: {error}") })
+    serde_json::from_slice(body).map_err(|error| ApiError::Body {
+        why: message!("parameter_json", "is not JSON: {error}", error = error.to_string()),
+    })
 }
 
 #[cfg(test)]

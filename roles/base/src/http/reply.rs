@@ -6,6 +6,8 @@ use std::time::Duration;
 use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::{HeaderMap, StatusCode};
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde::Serialize;
@@ -51,6 +53,15 @@ pub struct CommonResponse<'a> {
     pub message: Option<&'a str>,
 }
 
+/// A [`CommonResponse`] for a failure, with the key of its message.
+#[derive(Serialize)]
+struct Failure<'a> {
+    success: bool,
+    message: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<&'a str>,
+}
+
 /// The format of `GenericResponse` in SOFARegistry 6.x.
 #[derive(Serialize)]
 pub struct GenericResponse<'a, T> {
@@ -64,99 +75,119 @@ pub struct GenericResponse<'a, T> {
 
 /// Why a request failed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub enum ApiError {
     /// No route of this port matches the path.
-    #[error("no such path on this port: {path}")]
     NotFound {
         /// The requested path.
         path: String,
     },
     /// The route exists, but the item that the request names does not.
-    #[error("{why}")]
     NoSuchItem {
         /// The message for the client.
-        why: String,
+        why: Message,
     },
     /// The current state does not allow the change.
-    #[error("{why}")]
     Conflict {
         /// The message for the client.
-        why: String,
+        why: Message,
     },
     /// The path does not support the method.
-    #[error("method not allowed; allowed methods: {allow}")]
     MethodNotAllowed {
         /// The value of the `Allow` header.
         allow: String,
     },
     /// The client accepts none of the route's content types.
-    #[error("this path returns {}; change the Accept header", .available.join(" or "))]
     NotAcceptable {
         /// The content types that the route can return.
         available: &'static [&'static str],
     },
     /// The body has the wrong content type.
-    #[error("the Content-Type must be {expected}")]
     UnsupportedType {
         /// The content type that the route reads.
         expected: &'static str,
     },
     /// A parameter is missing or invalid.
-    #[error("parameter {name} {why}")]
     Parameter {
         /// The parameter's name.
         name: &'static str,
         /// The rest of the message, such as "is missing".
-        why: String,
+        why: Message,
     },
     /// The request is invalid as a whole.
-    #[error("{why}")]
     Invalid {
         /// The message for the client.
-        why: String,
+        why: Message,
     },
     /// The body is invalid.
-    #[error("request body {why}")]
     Body {
         /// The rest of the message, after "request body".
-        why: String,
+        why: Message,
     },
     /// The credentials are missing or wrong.
-    #[error("{why}")]
     Unauthorized {
         /// The message for the client.
-        why: &'static str,
+        why: Message,
     },
     /// The caller may not make this request.
-    #[error("{why}")]
     Forbidden {
         /// The message for the client.
-        why: &'static str,
+        why: Message,
     },
     /// The request names a host other than this node.
-    #[error("{why}")]
     Misdirected {
         /// The message for the client.
-        why: &'static str,
+        why: Message,
     },
     /// The client's address has sent too many wrong secrets.
-    #[error("too many failed authentication attempts from this address; try again in {} s", .wait.as_secs() + 1)]
     TooManyAttempts {
         /// The time until the next attempt is allowed.
         wait: Duration,
     },
     /// The node cannot serve the request at the moment.
-    #[error("{why}")]
     Unavailable {
         /// The message for the client.
-        why: String,
+        why: Message,
     },
+}
+
+impl ToMessage for ApiError {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::NotFound { path } => {
+                message!("no_such_path", "no such path on this port: {path}", path)
+            }
+            Self::NoSuchItem { why }
+            | Self::Conflict { why }
+            | Self::Invalid { why }
+            | Self::Unauthorized { why }
+            | Self::Forbidden { why }
+            | Self::Misdirected { why }
+            | Self::Unavailable { why } => why.clone(),
+            Self::MethodNotAllowed { allow } => {
+                message!("wrong_method", "method not allowed; allowed methods: {allow}", allow)
+            }
+            Self::NotAcceptable { available } => message!(
+                "not_acceptable",
+                "this path returns {available}; change the Accept header",
+                available = available.join(" or ")
+            ),
+            Self::UnsupportedType { expected } => {
+                message!("wrong_content_type", "the Content-Type must be {expected}", expected)
+            }
+            Self::Parameter { name, why } => {
+                message!("parameter", "parameter {name} {why}", name, why)
+            }
+            Self::Body { why } => message!("request_body", "request body {why}", why),
+            Self::TooManyAttempts { wait } => Refusal::throttled(*wait).message,
+        }
+    }
 }
 
 impl ApiError {
     /// The error for a missing parameter.
     pub fn missing(name: &'static str) -> Self {
-        Self::Parameter { name, why: "is missing".into() }
+        Self::Parameter { name, why: message!("parameter_missing", "is missing") }
     }
 
     /// The HTTP status of the response.
@@ -180,8 +211,13 @@ impl ApiError {
 
     /// The JSON response, with credentials redacted and the headers that its status requires.
     pub fn into_response(self) -> HttpResponse {
-        let message = redact_echo(&self.to_string());
-        let outcome = CommonResponse { success: false, message: Some(&message) };
+        let whole = self.to_message();
+        let key = match &self {
+            Self::Parameter { why, .. } | Self::Body { why } => why.key(),
+            _ => whole.key(),
+        };
+        let code = key.unwrap_or(RefusalKind::from_http_status(self.status().as_u16()).as_str());
+        let outcome = Failure { success: false, message: &redact_echo(&whole), code: Some(code) };
         let mut response = json_with(self.status(), &outcome);
         let header = match &self {
             Self::MethodNotAllowed { allow } => {
@@ -230,7 +266,7 @@ impl From<Refusal> for ApiError {
 
 impl From<Interrupted> for ApiError {
     fn from(interrupted: Interrupted) -> Self {
-        Self::Unavailable { why: interrupted.to_string() }
+        Self::Unavailable { why: interrupted.0 }
     }
 }
 
@@ -270,9 +306,8 @@ pub fn success() -> HttpResponse {
 }
 
 /// The response to a valid but refused request: status 200, as in SOFARegistry, with the reason.
-pub fn refused(why: &str) -> HttpResponse {
-    let why = redact(why);
-    let outcome = CommonResponse { success: false, message: Some(&why) };
+pub fn refused(why: Message) -> HttpResponse {
+    let outcome = Failure { success: false, message: &redact(&why), code: why.key() };
     with_result(json(&outcome), ChangeResult::Refused(why))
 }
 
@@ -282,13 +317,13 @@ pub fn refused(why: &str) -> HttpResponse {
 pub enum ChangeResult {
     /// Applied to this many connections and recovered publishers awaiting their client.
     Applied(u64),
-    /// Refused for this reason.
-    Refused(String),
+    /// Refused for this reason, which may repeat a credential.
+    Refused(Message),
 }
 
 /// The ways in which a change left the registry more open, attached to its response.
 #[derive(Clone)]
-pub struct ChangeWarnings(pub Vec<String>);
+pub struct ChangeWarnings(pub Vec<Message>);
 
 /// The service that a change concerned, attached to its response. The console returns to its page.
 #[derive(Clone)]

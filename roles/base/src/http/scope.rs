@@ -4,6 +4,7 @@
 //! keeps its meaning.
 
 use rollcall_protocol::http::{ParameterError, Parameters};
+use rollcall_protocol::message;
 use rollcall_protocol::nacos::tools;
 
 /// The instance id that a request selects, either literally or by the name of its namespace. It is
@@ -15,7 +16,11 @@ pub fn instance_id(parameters: &Parameters) -> Result<&str, ParameterError> {
         ("", None) => Ok(nacos_instance_id(parameters)?.unwrap_or_default()),
         ("", Some(name)) => Ok(tools::instance_id(name)),
         (id, Some(name)) if !name.is_empty() && tools::instance_id(name) != id => {
-            Err(ParameterError::invalid("namespace", "the namespace that instanceId selects", name))
+            Err(ParameterError::invalid(
+                "namespace",
+                message!("expected_instance_namespace", "the namespace that instanceId selects"),
+                name,
+            ))
         }
         (id, _) => Ok(id),
     }
@@ -28,7 +33,8 @@ fn nacos_instance_id(parameters: &Parameters) -> Result<Option<&str>, ParameterE
             name
         }
         (Some(_), Some(tenant)) => {
-            let expected = "the namespace that namespaceId selects";
+            let expected =
+                message!("expected_id_namespace", "the namespace that namespaceId selects");
             return Err(ParameterError::invalid("tenant", expected, tenant));
         }
         (None, None) => return Ok(None),

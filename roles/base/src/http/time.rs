@@ -1,5 +1,7 @@
 //! The times that a history query takes and returns.
 
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use time::OffsetDateTime;
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
@@ -7,8 +9,10 @@ use time::parsing::Parsed;
 
 use crate::config::units;
 
-const EXPECTED: &str =
-    "must be an age such as 10m, a UTC time such as 2026-03-01T03:12:00Z, or a Unix time";
+const EXPECTED: Message = message!(
+    "parameter_time",
+    "must be an age such as 10m, a UTC time such as 2026-03-01T03:12:00Z, or a Unix time"
+);
 /// A plain number below this is an age in seconds.
 const UNIX_SECONDS_MIN: u64 = 1_000_000_000;
 /// A plain number from this on is in milliseconds.
@@ -32,7 +36,7 @@ pub fn utc(ms: u64) -> String {
 }
 
 /// Parses an age, a date with an optional time and offset, or a Unix time, into Unix milliseconds.
-pub fn parse_time(text: &str, now_ms: u64) -> Result<u64, &'static str> {
+pub fn parse_time(text: &str, now_ms: u64) -> Result<u64, Message> {
     let before_now = |ms: u128| now_ms.saturating_sub(u64::try_from(ms).unwrap_or(u64::MAX));
     match text.parse::<u64>() {
         Ok(seconds @ ..UNIX_SECONDS_MIN) => Ok(before_now(u128::from(seconds) * 1_000)),

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use rollcall_core::access::{Caller, Guard};
+use rollcall_protocol::message::ToMessage;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::Visibility;
 use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
@@ -189,7 +190,7 @@ pub enum ToolErrorCode {
 }
 
 impl ToolErrorCode {
-    pub fn error(self, message: impl Into<String>) -> ToolError {
+    pub fn error(self, message: impl ToMessage) -> ToolError {
         let kind = match self {
             Self::NoService | Self::NoNamespace => RefusalKind::NotFound,
             _ => RefusalKind::Malformed,

@@ -2,6 +2,8 @@
 //!
 //! Callers pass only candidates that the reader of the message may list.
 
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use std::collections::BTreeSet;
 
 /// How many matches a hint names.
@@ -68,19 +70,21 @@ fn edits(wanted: &str, name: &str) -> Option<usize> {
 }
 
 /// The end of a message that names the texts with the lowest ranks. It is empty if there are none.
-pub fn hint<R: Ord>(ranked: impl IntoIterator<Item = (R, String)>) -> String {
+pub fn hint<R: Ord>(ranked: impl IntoIterator<Item = (R, String)>) -> Message {
     let (ranked, mut seen) = (BTreeSet::from_iter(ranked), BTreeSet::new());
     let mut texts = ranked.iter().map(|(_, text)| text.as_str()).filter(|it| seen.insert(*it));
     let named = Vec::from_iter(texts.by_ref().take(NAMED_MAX)).join(", ");
     match texts.count() {
-        _ if named.is_empty() => named,
-        0 => format!("; near matches: {named}"),
-        more => format!("; near matches: {named} and {more} more"),
+        _ if named.is_empty() => Message::default(),
+        0 => message!("near_matches", "; near matches: {named}", named),
+        more => {
+            message!("near_matches_more", "; near matches: {named} and {more} more", named, more)
+        }
     }
 }
 
 /// The [`hint`] with the names that resemble `wanted`.
-pub fn among(wanted: &str, names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+pub fn among(wanted: &str, names: impl IntoIterator<Item = impl AsRef<str>>) -> Message {
     hint(names.into_iter().filter_map(|name| match Likeness::of(wanted, name.as_ref()) {
         Likeness::Equal | Likeness::Unrelated => None,
         likeness => Some((likeness, name.as_ref().to_owned())),

@@ -1,9 +1,9 @@
 //! Turns the forms for users and roles into changes. One that can narrow access has a page with its dry run.
 
-use hyper::StatusCode;
 use maud::{Markup, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::auth::audit::with_detail;
+use rollcall_admin::operations::access::plan::RoleEdit;
 use rollcall_admin::operations::access::{self, AccessChange, AccessOutcome, ChangeOptions};
 use rollcall_base::config::MaskedString;
 use rollcall_base::config::redaction::redact_echo;
@@ -11,14 +11,18 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
 use rollcall_io::host::random_bytes;
 use rollcall_io::http::HttpResponse;
-use rollcall_meta_core::auth::{AdminRole, RolePermissions, closed};
+use rollcall_meta_core::auth::{AccessKey, AdminRole, Pattern, RolePermissions, closed};
+use rollcall_protocol::message::ToMessage;
 
-use super::{forms, permission, role_link, user_link};
-use crate::texts::{message, sentence, text};
-use crate::{Frame, PageContext, figures, password, paths, redirect};
+use super::scope::ScopeFields;
+use super::{admin_role_name, forms, patterns, permission, role_link, user_link};
+use crate::shown::Shown;
+use crate::texts::{sentence, text, translated};
+use crate::{Frame, PageContext, effects, figures, password, paths, redirect, with_parameter};
 
 /// The fields that select what a change concerns, and the page to return to.
-const SUBJECTS: [&str; 5] = ["user", "role", "resource", "access", "back"];
+const SUBJECTS: [&str; 8] =
+    ["user", "role", "resource", "access", "may", "permission", "pattern", "back"];
 
 /// A change of users or roles that the console offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,13 +36,24 @@ pub enum AccessAction {
     Revoke,
     Bind,
     Unbind,
+    SetAdminRole,
+    AddPattern,
+    RemovePattern,
 }
 
 impl AccessAction {
     /// Those with a [`confirmation`].
-    pub const NARROWING: [Self; 5] =
-        [Self::RemoveUser, Self::SetPassword, Self::RemoveRole, Self::Revoke, Self::Unbind];
-    pub const ADDING: [Self; 4] = [Self::AddUser, Self::AddRole, Self::Grant, Self::Bind];
+    pub const NARROWING: [Self; 7] = [
+        Self::RemoveUser,
+        Self::SetPassword,
+        Self::RemoveRole,
+        Self::Revoke,
+        Self::Unbind,
+        Self::SetAdminRole,
+        Self::RemovePattern,
+    ];
+    pub const ADDING: [Self; 5] =
+        [Self::AddUser, Self::AddRole, Self::Grant, Self::Bind, Self::AddPattern];
 
     /// The path of both the confirmation page (GET) and the change (POST).
     pub fn path(self) -> &'static str {
@@ -52,6 +67,9 @@ impl AccessAction {
             Self::Revoke => "/console/roles/revoke",
             Self::Bind => "/console/roles/bind",
             Self::Unbind => "/console/roles/unbind",
+            Self::SetAdminRole => "/console/roles/admin-role",
+            Self::AddPattern => "/console/roles/add-pattern",
+            Self::RemovePattern => "/console/roles/remove-pattern",
         }
     }
 
@@ -66,6 +84,9 @@ impl AccessAction {
             Self::Revoke => text("access.revoke_permission"),
             Self::Bind => text("access.bind_role"),
             Self::Unbind => text("access.unbind_role"),
+            Self::SetAdminRole => text("access.set_admin_role"),
+            Self::AddPattern => text("access.add_pattern"),
+            Self::RemovePattern => text("access.remove_pattern"),
         }
     }
 
@@ -86,15 +107,29 @@ impl AccessAction {
                 name: user()?,
                 password: password::new_password(fields)?,
             },
-            Self::AddRole => {
-                let may = fields.value("may").map_or(Ok(AdminRole::Nothing), str::parse);
-                let may = may.map_err(|why: &str| ApiError::Parameter {
-                    name: "may",
-                    why: why.to_owned(),
-                })?;
-                AccessChange::AddRole {
+            Self::AddRole => AccessChange::AddRole {
+                name: role()?,
+                permissions: RolePermissions {
+                    may: admin_role(fields)?,
+                    ..RolePermissions::default()
+                },
+            },
+            Self::SetAdminRole => AccessChange::EditRole {
+                name: role()?,
+                edit: RoleEdit::SetAdminRole(admin_role(fields)?),
+            },
+            Self::AddPattern => {
+                let (permission, _) = patterns::permission(fields)?;
+                AccessChange::EditRole {
                     name: role()?,
-                    permissions: RolePermissions { may, ..RolePermissions::default() },
+                    edit: RoleEdit::AddPattern(permission, patterns::parse(fields, permission)?),
+                }
+            }
+            Self::RemovePattern => {
+                let (permission, _) = patterns::permission(fields)?;
+                AccessChange::EditRole {
+                    name: role()?,
+                    edit: RoleEdit::RemovePattern(permission, field("pattern")?.into()),
                 }
             }
             Self::RemoveRole => AccessChange::RemoveRole { name: role()? },
@@ -116,13 +151,31 @@ impl AccessAction {
         match (self, is_done) {
             (Self::AddUser, false) | (Self::RemoveUser, true) => paths::USERS.to_owned(),
             (Self::AddRole, false) | (Self::RemoveRole, true) => paths::ROLES.to_owned(),
-            (Self::AddRole | Self::RemoveRole | Self::Grant | Self::Revoke, _) => {
-                role_link(trimmed(fields, "role"))
-            }
-            _ if trimmed(fields, "back") == "role" => role_link(trimmed(fields, "role")),
-            _ => user_link(trimmed(fields, "user")),
+            (
+                Self::AddUser | Self::RemoveUser | Self::SetPassword | Self::Bind | Self::Unbind,
+                _,
+            ) if trimmed(fields, "back") != "role" => user_link(trimmed(fields, "user")),
+            _ => role_link(trimmed(fields, "role")),
         }
     }
+}
+
+fn admin_role(fields: &Params) -> Result<AdminRole, ApiError> {
+    let may = fields.value("may").map_or(Ok(AdminRole::Nothing), str::parse);
+    may.map_err(|why| ApiError::Parameter { name: "may", why })
+}
+
+/// The state of the user and the role that a form names. It has no secret.
+fn state(context: &PageContext<'_>, fields: &Params) -> Shown {
+    let (settings, user) = (context.node.meta(), trimmed(fields, "user"));
+    let key = AccessKey::find(&settings, user)
+        .map(|it| (it.generation(), it.born_ms, it.power().as_str()));
+    let roles = Vec::from_iter(settings.roles().names_of(user));
+    let role = settings
+        .roles()
+        .find(trimmed(fields, "role"))
+        .and_then(|it| serde_json::to_string(it).ok());
+    Shown::of((key, roles, role))
 }
 
 fn trimmed<'a>(fields: &'a Params, name: &str) -> &'a str {
@@ -136,6 +189,7 @@ pub async fn confirmation(
     action: AccessAction,
 ) -> HttpResponse {
     let fields = context.params;
+    let form = confirmation_form(context, action, fields);
     let outcome = match dry_run(context, call, action).await {
         Ok(outcome) => outcome,
         Err(error) => return failure(context, action, fields, &error, &html! {}),
@@ -144,8 +198,8 @@ pub async fn confirmation(
         h1 { (sentence!("access.question", action = action.title())) }
         (subject(context, action, fields))
         @if outcome.cut_offs.is_empty() { p { (text("access.no_cut_off")) } }
-        (warnings(outcome.cut_offs.iter().chain(&outcome.warnings)))
-        (confirmation_form(action, fields))
+        (effects::list(&[outcome.cut_offs, outcome.warnings].concat()))
+        (form)
     } };
     Frame::USERS.titled(text("common.confirm")).render(context, &content)
 }
@@ -168,8 +222,14 @@ async fn dry_run(
 }
 
 fn subject(context: &PageContext<'_>, action: AccessAction, fields: &Params) -> Markup {
-    let [user, role, resource, access, _] = SUBJECTS.map(|name| trimmed(fields, name));
-    let members = context.node.meta().roles().find(role).map_or(0, |it| it.members.len());
+    let [user, role, resource, access, _, _, pattern, _] =
+        SUBJECTS.map(|name| trimmed(fields, name));
+    let (members, may) = context
+        .node
+        .meta()
+        .roles()
+        .find(role)
+        .map_or((0, AdminRole::Nothing), |it| (it.members.len(), it.permissions.may));
     let key = if members == 1 { "access.member_count_one" } else { "access.member_count_many" };
     let members = sentence!(key, count = figures::count(members as u64));
     let (user, role) = (html! { b { (user) } }, html! { b { (role) } });
@@ -179,24 +239,27 @@ fn subject(context: &PageContext<'_>, action: AccessAction, fields: &Params) -> 
             AccessAction::RemoveRole => { (whole_role) }
             AccessAction::Revoke => { (sentence!("access.revoke_subject", permission = html! { code { (resource) " " (access) } }, role = whole_role)) }
             AccessAction::Unbind => { (sentence!("access.unbind_subject", role = role, user = user)) }
+            AccessAction::RemovePattern => {
+                @let title = patterns::permission(fields).map_or("", |it| it.1);
+                (sentence!("access.revoke_subject", permission = html! { (title) " " code { (translated(Pattern::from(pattern))) } }, role = whole_role))
+            }
+            AccessAction::SetAdminRole => {
+                @let [before, after] = [may, admin_role(fields).unwrap_or(may)].map(|it| html! { b { (admin_role_name(it)) } });
+                (sentence!("access.admin_role_subject", before = before, after = after, role = whole_role))
+            }
             _ => { (user) }
         } }
         @if action == AccessAction::SetPassword { p { (text("access.reset_password_effect")) } }
     }
 }
 
-fn confirmation_form(action: AccessAction, fields: &Params) -> Markup {
-    html! { form.stacked method="post" action=(action.path()) {
+fn confirmation_form(context: &PageContext<'_>, action: AccessAction, fields: &Params) -> Markup {
+    html! { form.stacked method="post" action=(state(context, fields).bind(action.path())) {
         @for name in SUBJECTS { @if let Some(value) = fields.raw(name) { input type="hidden" name=(name) value=(value); } }
         @if action == AccessAction::SetPassword { (password::new_fields()) }
         button.grave { (action.title()) }
         a.button.quiet href=(action.page(fields, false)) { (text("common.cancel")) }
     } }
-}
-
-fn warnings<'a>(lines: impl IntoIterator<Item = &'a String>) -> Markup {
-    let lines = Vec::from_iter(lines);
-    html! { @if !lines.is_empty() { div.warnings { ul { @for line in lines { li { (message(line)) } } } } } }
 }
 
 /// Makes the change in a form. Its body is not logged, so the response names its subjects for the audit log.
@@ -216,8 +279,17 @@ pub async fn submit(
                     forms::add_user(context, &fields, is_first)
                 }
                 AccessAction::AddRole => forms::add_role(&fields),
-                AccessAction::Grant => permission::form(context, trimmed(&fields, "role"), &fields),
-                AccessAction::SetPassword => confirmation_form(action, &fields),
+                AccessAction::Grant => permission::form(
+                    &ScopeFields::new(context).await,
+                    trimmed(&fields, "role"),
+                    &fields,
+                ),
+                AccessAction::AddPattern => patterns::form(
+                    &ScopeFields::new(context).await,
+                    trimmed(&fields, "role"),
+                    &fields,
+                ),
+                AccessAction::SetPassword => confirmation_form(context, action, &fields),
                 _ => html! {},
             };
             failure(context, action, &fields, &error, &form)
@@ -228,7 +300,10 @@ pub async fn submit(
         "role",
         "may",
         "resource",
+        "permission",
+        "pattern",
         "namespace",
+        "otherNamespace",
         "group",
         "kind",
         "name",
@@ -247,7 +322,11 @@ async fn apply(
     action: AccessAction,
     fields: &Params,
 ) -> Result<AccessOutcome, ApiError> {
+    Shown::check(context, async || Ok(state(context, fields))).await?;
     let change = action.change(fields)?;
+    if matches!(action, AccessAction::Grant | AccessAction::AddPattern) {
+        ScopeFields::new(context).await.check(fields)?;
+    }
     let anyway = action == AccessAction::AddUser && fields.value("anyway").is_some();
     let options = ChangeOptions { is_dry_run: false, anyway };
     Ok(access::change(context.node, &call.access, &change, options).await?)
@@ -259,20 +338,9 @@ fn success(
     fields: &Params,
     outcome: AccessOutcome,
 ) -> HttpResponse {
-    let page = action.page(fields, true);
+    let page = with_parameter(&action.page(fields, true), "done", "true");
     let lines: Vec<_> = outcome.warnings.into_iter().chain(outcome.cut_offs).collect();
-    let page = format!("{page}{}done=true", if page.contains('?') { '&' } else { '?' });
-    let mut response = if lines.is_empty() {
-        redirect(&page)
-    } else {
-        let content = html! { section.ask {
-            h1 { (action.title()) }
-            p.notice.well role="status" { (text("common.done")) }
-            (warnings(&lines))
-            a.button href=(page) { (text("access.continue")) }
-        } };
-        Frame::USERS.render_with(StatusCode::OK, context, &content)
-    };
+    let mut response = redirect(&effects::remember(context, &page, &lines));
     response.extensions_mut().insert(ChangeWarnings(lines));
     reply::with_result(response, ChangeResult::Applied(outcome.affected))
 }
@@ -284,15 +352,14 @@ fn failure(
     error: &ApiError,
     form: &Markup,
 ) -> HttpResponse {
-    let why = redact_echo(&error.to_string());
     let content = html! { section.ask {
         h1 { (action.title()) }
-        p.notice role="alert" { (sentence!("access.failed", error = message(&why))) }
+        p.notice role="alert" { (sentence!("access.failed", error = redact_echo(&translated(error)))) }
         (form)
         p { a href=(action.page(fields, false)) { (text("access.back")) } }
     } };
     reply::with_result(
         Frame::USERS.render_with(error.status(), context, &content),
-        ChangeResult::Refused(why),
+        ChangeResult::Refused(error.to_message()),
     )
 }

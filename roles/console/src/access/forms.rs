@@ -67,3 +67,17 @@ pub(super) fn bind_user(role: &str) -> Markup {
         button { (text("access.bind_user")) }
     } }
 }
+
+/// On the page of a role. It leads to a confirmation.
+pub(super) fn admin_role(role: &str, current: AdminRole) -> Markup {
+    html! {
+        p.soft { (text("access.admin_role_note")) }
+        form.search action=(AccessAction::SetAdminRole.path()) {
+            input type="hidden" name="role" value=(role);
+            label { span { (text("common.admin_role")) } select name="may" {
+                @for it in AdminRole::ALL { option value=(it.as_str()) selected[it == current] { (admin_role_name(it)) } }
+            } }
+            button { (text("access.ask_admin_role")) }
+        }
+    }
+}

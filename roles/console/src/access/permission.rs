@@ -4,14 +4,14 @@ use maud::{Markup, html};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::auth::NacosPermission;
+use rollcall_protocol::message;
 use rollcall_protocol::nacos::PUBLIC_NAMESPACE;
 
 use super::changes::AccessAction;
 use super::forms::select;
+use super::scope::{self, ANY, ScopeFields};
 use crate::texts::{sentence, text};
-use crate::{PageContext, namespaces};
 
-const ANY: &str = "*";
 const KINDS: [(&str, &str); 3] = [
     (ANY, "access.kind_any"),
     ("naming", "access.kind_services"),
@@ -24,40 +24,42 @@ const ACTIONS: [(&str, &str); 4] = [
     (NacosPermission::PROPOSE, "access.action_propose"),
 ];
 
-/// The permission in the fields of [`form`]. No empty field stands for `*`.
+/// The permission in the fields of [`form`].
 pub(super) fn parse(fields: &Params) -> Result<NacosPermission, ApiError> {
-    let field = |name| {
-        fields.raw(name).map(str::trim).filter(|it| !it.is_empty()).ok_or(ApiError::missing(name))
-    };
-    let part = |name| match field(name)? {
-        text if text.contains(':') => {
-            Err(ApiError::Parameter { name, why: "must not contain a colon".to_owned() })
-        }
-        text => Ok(text),
-    };
-    let namespace =
-        Some(part("namespace")?).filter(|it| *it != PUBLIC_NAMESPACE).unwrap_or_default();
-    let group = part("group")?;
-    let resource = match (part("kind")?, field("name")?) {
+    let [namespace, group, name] = scope::parse(fields)?;
+    let kind = fields.required("kind")?;
+    let parts = [("namespace", namespace), ("group", group), ("kind", kind)];
+    if let Some((name, _)) = parts.into_iter().find(|it| it.1.contains(':')) {
+        return Err(ApiError::Parameter {
+            name,
+            why: message!("permission_part_colon", "must not contain a colon"),
+        });
+    }
+    let namespace = if namespace == PUBLIC_NAMESPACE { "" } else { namespace };
+    let resource = match (kind, name) {
         (ANY, ANY) => format!("{namespace}:{group}:*"),
         (kind, name) => format!("{namespace}:{group}:{kind}/{name}"),
     };
-    NacosPermission::with_any_action(&resource, field("access")?, false)
-        .map_err(|why| ApiError::Invalid { why: format!("invalid permission {resource:?}: {why}") })
+    NacosPermission::with_any_action(&resource, fields.required("access")?, false).map_err(|why| {
+        ApiError::Invalid {
+            why: message!(
+                "permission_form_invalid",
+                "invalid permission {resource:?}: {why}",
+                resource,
+                why
+            ),
+        }
+    })
 }
 
 /// The form that adds a permission to a role.
-pub(super) fn form(context: &PageContext<'_>, role: &str, fields: &Params) -> Markup {
+pub(super) fn form(scope: &ScopeFields<'_>, role: &str, fields: &Params) -> Markup {
     html! { form.stacked method="post" action=(AccessAction::Grant.path()) autocomplete="off" {
         input type="hidden" name="role" value=(role);
-        div.fields {
-            label { span { (text("common.namespace_id")) } input name="namespace" value=[fields.raw("namespace")] list="namespaces" required; }
-            label { span { (text("common.timeline_group")) } input name="group" value=(fields.raw("group").unwrap_or(ANY)) required; }
+        (scope.render(fields, &html! {
             (select(text("access.applies_to"), "kind", &KINDS.map(labeled), fields))
-            label { span { (text("access.resource_name")) } input name="name" value=(fields.raw("name").unwrap_or(ANY)) required; }
             (select(text("access.action"), "access", &ACTIONS.map(labeled), fields))
-        }
-        datalist #namespaces { (namespaces::suggestions(context)) }
+        }))
         p.soft { (sentence!("access.permission_note")) }
         button { (text("access.add_permission")) }
     } }

@@ -1,18 +1,21 @@
 //! The list of roles, and the page of one with its permissions and members.
 
 use maud::{Markup, html};
+use rollcall_admin::operations::access::AccessError;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_meta_core::auth::{AccessRole, NacosPermission, Permission};
+use rollcall_meta_core::auth::{AccessRole, NacosPermission};
+use rollcall_protocol::message::ToMessage;
 
 use super::changes::AccessAction;
+use super::scope::ScopeFields;
 use super::{
     admin_role_badge, await_change, done_notice, forms, list_heading, name, patterns, permission,
     role_link, user_link,
 };
 use crate::paging::List;
 use crate::parts::pane;
-use crate::texts::{sentence, text};
+use crate::texts::text;
 use crate::{PageContext, figures, link, paths};
 
 const ROLES: List = List::new("roles", "rolesOffset");
@@ -43,18 +46,21 @@ pub async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
 /// `/console/role?role=`.
 pub async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     await_change(context).await?;
+    let scope = ScopeFields::new(context).await;
     let (name, meta_state) = (name(context, "role")?, context.node.meta());
     let role = meta_state.roles().find(name);
-    let role =
-        role.ok_or_else(|| ApiError::NoSuchItem { why: format!("unknown role {name:?}") })?;
+    let role = role.ok_or_else(|| ApiError::NoSuchItem {
+        why: AccessError::UnknownRole(name.to_owned()).to_message(),
+    })?;
     let (own, nacos) = (&role.permissions.patterns, &role.permissions.nacos);
     let granted = html! {
         (PERMISSIONS.show(context, nacos.iter().collect(), |it| it.resource.to_string(), |it| permissions(name, it))?)
-        (permission::form(context, name, &Params::default()))
+        (permission::form(&scope, name, &Params::default()))
     };
     let others = html! {
-        p.soft { (sentence!("access.other_permissions_note")) }
-        (patterns(Permission::ALL.map(|it| own.of(it)), role.permissions.may))
+        p.soft { (text("access.other_permissions_note")) }
+        (patterns::table(context, name, own)?)
+        details { summary { (text("access.new_pattern")) } (patterns::form(&scope, name, &Params::default())) }
     };
     Ok(html! {
         p.path { a href=(paths::ROLES) { (text("common.roles")) } }
@@ -63,6 +69,7 @@ pub async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         p.controls { a href=(link(AccessAction::RemoveRole.path(), &[("role", name)])) { (text("access.remove_role_link")) } }
         (pane(text("access.permissions"), Some(nacos.len()), &granted))
         (pane(text("access.other_permissions"), None, &others))
+        (pane(text("common.admin_role"), None, &forms::admin_role(name, role.permissions.may)))
         (pane(text("access.members"), Some(role.members.len()), &members(context, name, role)?))
     })
 }

@@ -1,15 +1,17 @@
 //! The list of users, and the page of one. Keys with a generated secret are listed too, because they can have roles.
 
 use maud::{Markup, html};
+use rollcall_admin::operations::access::AccessError;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, EffectiveKey, Permission};
+use rollcall_protocol::message::ToMessage;
 
 use super::changes::AccessAction;
 use super::{
-    admin_role_badge, await_change, done_notice, forms, list_heading, name, patterns, role_link,
-    user_link,
+    admin_role_badge, await_change, done_notice, forms, list_heading, name, permission_list,
+    role_link, user_link,
 };
 use crate::paging::List;
 use crate::parts::pane;
@@ -59,8 +61,9 @@ fn credential(name: &str, key: &AccessKey) -> &'static str {
 pub async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     await_change(context).await?;
     let (user, meta_state) = (name(context, "user")?, context.node.meta());
-    let key = EffectiveKey::find(&meta_state, user)
-        .ok_or_else(|| ApiError::NoSuchItem { why: format!("unknown user {user:?}") })?;
+    let key = EffectiveKey::find(&meta_state, user).ok_or_else(|| ApiError::NoSuchItem {
+        why: AccessError::UnknownUser(user.to_owned()).to_message(),
+    })?;
     let roles: Vec<_> = meta_state.roles().names_of(user).collect();
     let count = roles.len();
     let roles = ROLES.show(context, roles, ToString::to_string, |shown| html! { div.wide { table {
@@ -71,8 +74,8 @@ pub async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         } } }
     } } })?;
     let permissions = html! {
-        p.soft { (sentence!("access.user_permissions")) }
-        (patterns(Permission::ALL.map(|it| key.patterns(it)), key.power()))
+        p.soft { (text("access.user_permissions")) }
+        (permission_list(Permission::ALL.map(|it| key.patterns(it)), key.power()))
     };
     let action = |action: AccessAction| link(action.path(), &[("user", user)]);
     Ok(html! {

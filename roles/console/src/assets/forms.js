@@ -1,4 +1,4 @@
-// The forms for configuration entries. They are sent in the background, so their text and files stay on
+// Sends each form once. Those for configuration entries are sent in the background, so their text and files stay on
 // the page after a review or a failure.
 'use strict';
 /* global hasSignInEnded, translate */
@@ -9,6 +9,7 @@ const pageUser = document.getElementById('signed-in')?.dataset.user;
 const ownPrefix = `${UNSAVED_PREFIX}${pageUser} `;
 const STORE_DELAY_MS = 500;
 const SUBMIT_TIMEOUT_MS = 90000;
+const RESEND_DELAY_MS = 15000;
 
 // `snapshot` returns a value that changes with the fields. `onStored` receives the one that was sent.
 function sendInBackground(form, { snapshot, onEdit, onStored }) {
@@ -92,13 +93,19 @@ function guardEditor(form) {
   const fields = () => Object.fromEntries(new FormData(form));
   const snapshot = () => JSON.stringify(fields());
   const { namespace, group, dataId, release } = fields();
-  const name = ownPrefix + (dataId && [namespace, group, dataId].join('/')) + (release ? `/${release}` : '');
+  const name = ownPrefix + [namespace, group, dataId].join('/') + (release ? `/${release}` : '');
   const [review, restored] = ['review', 'restored'].map(id => document.getElementById(id));
   let saved = snapshot();
 
   function fill(json) {
     for (const [field, value] of Object.entries(JSON.parse(json))) {
       form.elements[field].value = value;
+    }
+    // The list may no longer have the namespace.
+    const { namespace: list, otherNamespace: other } = form.elements;
+    if (other && list.selectedIndex < 0) {
+      other.value ||= JSON.parse(json).namespace;
+      list.selectedIndex = 0;
     }
     form.elements.content.dispatchEvent(new Event('input', { bubbles: true }));
   }
@@ -143,6 +150,8 @@ function guardEditor(form) {
   const stored = withStorage(storage => storage.getItem(name));
   if (stored && stored !== saved) {
     fill(stored);
+    const id = fields().otherNamespace || fields().namespace;
+    restored.querySelector('span').textContent = id === namespace ? '' : translate('script.restored_namespace', { id });
     restored.hidden = false;
   }
 }
@@ -188,6 +197,23 @@ function trackSelection(all) {
   addEventListener('pageshow', show);
 }
 
+// A second click would cancel the response to the first, and repeat its change.
+function sendOnce(event) {
+  const { target: form } = event;
+  if (event.defaultPrevented || form.method !== 'post') {
+    return;
+  }
+  if (form.ariaBusy === 'true') {
+    event.preventDefault();
+    return;
+  }
+  form.ariaBusy = true;
+  // The user may stop the request.
+  setTimeout(() => { form.ariaBusy = false; }, RESEND_DELAY_MS);
+}
+
+addEventListener('submit', sendOnce);
+addEventListener('pageshow', () => [...document.forms].forEach(form => { form.ariaBusy = null; }));
 if (pageUser) {
   removeUnsaved(name => name.startsWith(ownPrefix));
 }

@@ -7,9 +7,10 @@ const PROBE_TIMEOUT_MS = 4000;
 // A page waits for other nodes, so it may be slow although this one is reachable.
 const REFRESH_SLOW_MS = 8000;
 const REFRESH_TIMEOUT_MS = 45000;
+// A timer may fire a moment before the wall clock agrees.
+const EARLY_MS = 100;
 
 const [live, state, outage] = ['live', 'state', 'outage'].map(id => document.getElementById(id));
-const intervalMs = (live?.dataset.every ?? PROBE_INTERVAL_SECONDS) * 1000;
 const pageTitle = document.title;
 const texts = JSON.parse(document.querySelector('meta[name=texts]').content);
 let updated = new Date();
@@ -40,16 +41,34 @@ function showConnected(mode) {
   outage.hidden = true;
   outage.childNodes.forEach(line => setText(line, ''));
   document.title = pageTitle;
-  setText(state, mode && translate(mode === 'live' ? 'script.live' : 'script.paused'));
+  const time = localTime(updated).slice(11, -4);
+  setText(state, translate({ live: 'script.live', paused: 'script.paused', still: 'script.as_of' }[mode], { time }));
   state.className = mode;
 }
 
-// Whether a refresh would destroy the text selection, the keyboard focus or a filter that is not yet sent.
+// Whether a refresh would destroy the text selection or a filter that is not yet sent.
 function isBusy() {
   const selection = document.getSelection();
   const selects = selection && !selection.isCollapsed && live.contains(selection.anchorNode);
-  const isEdited = [...live.querySelectorAll('input')].some(field => field.value !== field.defaultValue);
-  return selects || isEdited || live.contains(document.activeElement);
+  return selects || [...live.querySelectorAll('input')].some(field => field.value !== field.defaultValue);
+}
+
+// Tells a control from the others, also after a refresh.
+function identity(control) {
+  return [control.tagName, control.name, control.getAttribute('href'), control.form?.getAttribute('action')].join(' ');
+}
+
+function replaceKeepingFocus(next) {
+  const focused = live.contains(document.activeElement) ? document.activeElement : null;
+  const twins = () => [...live.querySelectorAll(focused.tagName)].filter(control => identity(control) === identity(focused));
+  const position = focused && twins().indexOf(focused);
+  const caret = [focused?.selectionStart, focused?.selectionEnd];
+  live.replaceChildren(...next.childNodes);
+  const successor = focused && twins()[position];
+  successor?.focus({ preventScroll: true });
+  if (typeof caret[0] === 'number') {
+    successor?.setSelectionRange(...caret);
+  }
 }
 
 function request(url, timeoutMs) {
@@ -71,7 +90,8 @@ async function probe() {
 function update(next) {
   if (!isBusy()) {
     localizeTimes(next);
-    live.replaceChildren(...next.childNodes);
+    replaceKeepingFocus(next);
+    live.dataset.every = next.dataset.every;
     updated = new Date();
     showConnected('live');
     return;
@@ -113,7 +133,11 @@ async function check() {
   const slow = setTimeout(showOutage, REFRESH_SLOW_MS, translate('script.not_responding'), translate('script.slow', { host }));
   try {
     await probe();
-    await (live ? refresh() : showConnected(''));
+    if (!live) {
+      showConnected('still');
+    } else if (!outage.hidden || new Date() - updated >= live.dataset.every * 1000 - EARLY_MS) {
+      await refresh();
+    }
   } catch (error) {
     const failure = translate(error.name === 'TypeError' ? 'script.connection_failed' : 'script.timed_out', { host });
     showOutage(translate('script.unreachable'), error.name === 'Error' ? error.message : failure);
@@ -125,8 +149,14 @@ async function poll() {
   if (!document.hidden) {
     await check();
   }
-  setTimeout(poll, intervalMs);
+  schedulePoll();
 }
 
-showConnected(live ? 'live' : '');
-setTimeout(poll, intervalMs);
+// A large list is refreshed less often than its node is probed.
+function schedulePoll() {
+  setTimeout(poll, Math.min(live?.dataset.every ?? Infinity, PROBE_INTERVAL_SECONDS) * 1000);
+}
+
+// The script for times follows this one.
+addEventListener('DOMContentLoaded', () => showConnected(live ? 'live' : 'still'));
+schedulePoll();

@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use rollcall_admin::operations::overrides::instances_of;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::ai_registry::{AiIndex, AiKind};
+use rollcall_protocol::message;
 use rollcall_protocol::nacos::NacosService;
 
 use super::heading;
@@ -14,12 +15,15 @@ use crate::{PageContext, link, parts, paths};
 const PAGE_ROWS: usize = 20;
 const VERSIONS_SHOWN_MAX: usize = 5;
 const ENDPOINTS_SHOWN_MAX: usize = 10;
-const REFRESH_SECONDS: u32 = 10;
+const REFRESH_SECONDS: u64 = 10;
 
 /// `/console/configs/ai?offset=`.
 pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let offset = context.value("offset").map_or(Ok(0), str::parse::<usize>).map_err(|_| {
-        ApiError::Parameter { name: "offset", why: "must be a number of rows".to_owned() }
+        ApiError::Parameter {
+            name: "offset",
+            why: message!("list_offset", "must be a number of rows"),
+        }
     })?;
     let (mut count, mut rows) = (0, Vec::new());
     for namespace in context.configs.ai_namespaces() {

@@ -23,13 +23,15 @@ use rollcall_base::http::reply::{self, ApiError, ChangeResult};
 use rollcall_core::limits;
 use rollcall_io::http::{ClientPresence, HttpResponse};
 use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::nacos::Form;
 use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 
 use self::plan::BatchPlan;
 use super::{PROTOCOL, form_response};
-use crate::texts::{message, sentence, text};
-use crate::{PageContext, SIGN_IN, figures, link, paths, redirect};
+use crate::texts::{sentence, text, translated};
+use crate::{PageContext, SIGN_IN, figures, link, namespace_choice, paths, redirect};
 
 pub(super) use preview::list;
 
@@ -52,8 +54,8 @@ const OUTCOMES: [(&str, &str, ImportAction); 4] = [
 pub(super) struct EntryBatch {
     pub(super) entries: Vec<Arc<ConfigEntry>>,
     pub(super) namespaces: Vec<(String, NamespaceInfo)>,
-    pub(super) invalid: Vec<String>,
-    pub(super) warnings: Vec<String>,
+    pub(super) invalid: Vec<Message>,
+    pub(super) warnings: Vec<Message>,
 }
 
 /// The fields of both forms. An empty text is not given.
@@ -87,17 +89,21 @@ pub(super) struct BatchForm<'a> {
 
 impl BatchFields {
     pub(super) fn of(form: &Form) -> Result<Self, ApiError> {
-        let field = |name: &'static str| match form.raw(name).unwrap_or_default().trim() {
+        let bounded = |name: &'static str, text: &str| match text {
             text if text.len() <= limits::NAME_BYTES_MAX => Ok(text.to_owned()),
-            _ => Err(ApiError::Parameter { name, why: "is too long".to_owned() }),
+            _ => Err(ApiError::Parameter {
+                name,
+                why: message!("parameter_too_long", "is too long"),
+            }),
         };
+        let field = |name| bounded(name, form.raw(name).unwrap_or_default().trim());
         let policy = form.raw("onConflict").unwrap_or("abort");
         let Some((.., on_conflict)) = POLICIES.into_iter().find(|(it, ..)| *it == policy) else {
-            let why = "must be abort, skip or overwrite".to_owned();
+            let why = message!("batch_policy", "must be abort, skip or overwrite");
             return Err(ApiError::Parameter { name: "onConflict", why });
         };
         Ok(Self {
-            namespace: field("namespace")?,
+            namespace: bounded("namespace", namespace_choice::chosen(|name| form.raw(name)))?,
             group: field("group")?,
             skips_invalid: form.raw("skipInvalid") == Some("true"),
             on_conflict,
@@ -151,7 +157,7 @@ impl BatchForm<'_> {
     fn check_present(&self) -> Result<(), ApiError> {
         match presence(self.call).has_left() {
             true => Err(ApiError::Unavailable {
-                why: "the browser has closed the connection".to_owned(),
+                why: message!("batch_browser_left", "the browser has closed the connection"),
             }),
             false => Ok(()),
         }
@@ -184,17 +190,20 @@ impl BatchForm<'_> {
         error: &ApiError,
         preview: &Markup,
     ) -> HttpResponse {
-        let section = html! { p.notice role="alert" { (sentence!(consequence, error = message(error))) } (preview) };
+        let section = html! { p.notice role="alert" { (sentence!(consequence, error = translated(error))) } (preview) };
         let response = form_response(self.context, error.status(), &(self.render)(&section));
-        reply::with_result(response, ChangeResult::Refused(error.to_string()))
+        reply::with_result(response, ChangeResult::Refused(error.to_message()))
     }
 }
 
 /// The keys in the fields `entry`. `why_empty` is the error if there are none.
-pub(super) fn selection(params: &Params, why_empty: &str) -> Result<BTreeSet<ConfigKey>, ApiError> {
+pub(super) fn selection(
+    params: &Params,
+    why_empty: Message,
+) -> Result<BTreeSet<ConfigKey>, ApiError> {
     let texts = params.pairs().filter(|(name, _)| *name == "entry");
     let keys: Option<BTreeSet<_>> = texts.map(|(_, text)| parse_key(text)).collect();
-    keys.filter(|it| !it.is_empty()).ok_or_else(|| ApiError::Invalid { why: why_empty.to_owned() })
+    keys.filter(|it| !it.is_empty()).ok_or(ApiError::Invalid { why: why_empty })
 }
 
 /// Shows whether the browser still waits for the response to a form.

@@ -21,7 +21,7 @@ use super::disclosure::Disclosure;
 use super::{background, viewer, warning_notice};
 use crate::PageContext;
 use crate::language::Language;
-use crate::texts::{message, sentence, text};
+use crate::texts::{sentence, text, translated};
 
 /// The warnings and the differences.
 pub(super) struct Comparison {
@@ -97,7 +97,7 @@ pub(super) async fn compare_content(
         masked_differences([&old, &new].map(aes::text_of), DIFF_COMMAND, &disclosure).0
     });
     let compared = background::run(move || language.during(compare)).await;
-    compared.unwrap_or_else(|error| html! { p.notice role="alert" { (message(error)) } })
+    compared.unwrap_or_else(|error| html! { p.notice role="alert" { (translated(error)) } })
 }
 
 /// Like [`differences`], with the secrets as the page shows them.
@@ -127,7 +127,7 @@ fn syntax_notice(
 ) -> Option<Markup> {
     let warning = syntax::warning(entry)?;
     let warning = if disclosure.is_masked() { warning.masked(entry) } else { warning };
-    let reason = message(&warning);
+    let reason = translated(&warning.text);
     let link = warning.line.and_then(|line| match target {
         LineTarget::Nowhere => None,
         LineTarget::Editor => Some(("#text".to_owned(), line)),
@@ -149,7 +149,7 @@ fn render(
     let mut warnings = Vec::from_iter(too_large.map(warning_notice));
     warnings.extend(new.into_iter().flat_map(of_content).map(warning_notice));
     if let Some(new) = new.filter(|_| is_draft) {
-        warnings.extend(side_effects::warnings(old, new).iter().map(warning_notice));
+        warnings.extend(side_effects::warnings(old, new).into_iter().map(warning_notice));
     }
     let both = |field: fn(&ConfigEntry) -> &str| [old, new].map(|it| it.map_or("", field));
     let attributes = [

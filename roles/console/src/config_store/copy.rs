@@ -10,11 +10,13 @@ use rollcall_admin::operations::settings;
 use rollcall_base::http::reply::ApiError;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_protocol::message;
 use rollcall_protocol::nacos::Form;
 
 use super::batch::{BatchFields, BatchForm, BatchStep, EntryBatch, form_end, selection};
 use super::editor::parse_form;
 use super::{background, entry_count, form_response, heading};
+use crate::namespace_choice::KnownNamespaces;
 use crate::texts::{sentence, text};
 use crate::{PageContext, namespaces, paths};
 
@@ -35,7 +37,10 @@ async fn submit(
 ) -> Result<HttpResponse, ApiError> {
     let params = parse_form(&call.request)?;
     let (keys, fields) = (
-        selection(&params, "select the entries to copy in the list")?,
+        selection(
+            &params,
+            message!("batch_select_to_copy", "select the entries to copy in the list"),
+        )?,
         BatchFields::of(&Form::new(params.pairs()))?,
     );
     let render = &|review: &Markup| form(context, &keys, &fields, review);
@@ -77,7 +82,11 @@ async fn copies(
             ..ConfigRecord::copy_of(&source)
         });
         if !context.configs.gray_versions(key).is_empty() {
-            warnings.push(format!("{key}: its gray versions are not copied"));
+            warnings.push(message!(
+                "batch_gray_not_copied",
+                "{key}: its gray versions are not copied",
+                key
+            ));
         }
     }
     // The copies share the contents, but compute their MD5s.
@@ -99,9 +108,8 @@ fn form(
                 input type="hidden" name="entry" value=(key);
                 span.soft { (namespaces::Namespace::OfConfig.show(context, key.namespace())) " / " (key.group()) " / " } (key.data_id())
             } } }
-            datalist #namespaces { (namespaces::suggestions(context)) }
             div.fields {
-                label { span { (text("copy.namespace")) } input name="namespace" list="namespaces" value=(fields.namespace) required; }
+                (KnownNamespaces::of_entries(context).fields(&fields.namespace, Some(text("copy.namespace"))))
                 label { span { (text("copy.group")) } input name="group" value=(fields.group) placeholder=(text("copy.same_group")); }
                 (fields.conflict_field())
             }

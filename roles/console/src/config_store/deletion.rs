@@ -18,12 +18,13 @@ use rollcall_base::http::reply::{self, ApiError, ChangeResult};
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_protocol::message;
 
 use super::batch::{form_end, list, selection};
 use super::editor::parse_form;
 use super::{PROTOCOL, entry_count, entry_link, form_response, gray, heading};
 use crate::namespaces::Namespace;
-use crate::texts::{message, sentence, text};
+use crate::texts::{sentence, text, translated};
 use crate::{PageContext, figures, link, paths, redirect};
 
 /// The number of an entry's listeners that the preview names.
@@ -54,7 +55,7 @@ pub async fn perform(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpRe
     });
     let seen = seen.collect::<Option<BTreeMap<_, _>>>().filter(|it| !it.is_empty());
     let seen = seen.ok_or_else(|| ApiError::Invalid {
-        why: "preview the entries before you delete them".to_owned(),
+        why: message!("batch_preview_first", "preview the entries before you delete them"),
     })?;
     let report = call.configs.editor(PROTOCOL).remove_reviewed(seen).await?;
     let deleted: Vec<_> = report.deleted.iter().map(ToString::to_string).collect();
@@ -65,17 +66,29 @@ pub async fn perform(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpRe
     keys.retain(|key| !report.deleted.contains(key));
     let mut response = respond(context, StatusCode::CONFLICT, &result(&report), &keys).await;
     if deleted.is_empty() {
-        let why = "the entries have changed since the preview, or their deletion is not confirmed";
-        response = reply::with_result(response, ChangeResult::Refused(why.to_owned()));
+        let why = message!(
+            "batch_not_deleted",
+            "the entries have changed since the preview, or their deletion is not confirmed"
+        );
+        response = reply::with_result(response, ChangeResult::Refused(why));
     }
     Ok(with_detail(response, detail))
 }
 
 fn selected(form: &Params) -> Result<BTreeSet<ConfigKey>, ApiError> {
-    let (keys, limit) =
-        (selection(form, "select the entries to delete in the list")?, limits::CONSOLE_ROWS_MAX);
+    let (keys, limit) = (
+        selection(
+            form,
+            message!("batch_select_to_delete", "select the entries to delete in the list"),
+        )?,
+        limits::CONSOLE_ROWS_MAX,
+    );
     if keys.len() > limit {
-        let why = format!("the console deletes up to {limit} entries at once");
+        let why = message!(
+            "batch_deletion_limit",
+            "the console deletes up to {limit} entries at once",
+            limit
+        );
         return Err(ApiError::Invalid { why });
     }
     Ok(keys)
@@ -96,7 +109,7 @@ fn result(report: &RemovalReport) -> Markup {
     let RemovalReport { deleted, changed, failed, .. } = report;
     let total = entry_count(deleted.len() + changed.len() + failed.len());
     let failed = failed.iter().map(|(key, why)| {
-        sentence!("removal.failure", entry = key.to_string(), why = message(why))
+        sentence!("removal.failure", entry = key.to_string(), why = translated(why))
     });
     html! {
         p.notice role="alert" { (sentence!("removal.deleted", count = deleted.len(), entries = total)) }
@@ -116,7 +129,7 @@ async fn respond(
         Ok(rows) => render(context, &rows),
         Err(error) => {
             status = error.status();
-            html! { p.notice role="alert" { (sentence!("removal.preview_failed", error = message(&error))) } }
+            html! { p.notice role="alert" { (sentence!("removal.preview_failed", error = translated(&error))) } }
         }
     };
     // The script replaces only this section, and the selection shrinks with each deletion.

@@ -16,16 +16,18 @@ use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, Draft, GrayRule, Review};
+use rollcall_protocol::message;
+use rollcall_protocol::message::ToMessage;
 
 use super::comparison::{Comparison, LineTarget, compare_content, compare_draft};
-use super::drafts::{draft_link, rejection, state_badge};
+use super::drafts::{draft_link, ending, rejection, state_badge};
 use super::editor::{page_of, parse_form, rule_inputs};
 use super::form::EntryForm;
 use super::{
     PROTOCOL, content, entry_heading, entry_link, form_response, missed_notice, permission_notice,
     proposal_link, textarea, warning_notice,
 };
-use crate::texts::{message, sentence, text};
+use crate::texts::{sentence, text, translated};
 use crate::{PageContext, callers, figures, link, parts, paths, redirect};
 
 /// The entry and the author in the parameters. The author is the user, unless one is named.
@@ -37,12 +39,31 @@ fn requested<'a>(context: &PageContext<'a>) -> Result<(ConfigKey, &'a str), ApiE
 /// `/console/config/draft?namespace=&group=&dataId=&author=`.
 pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let (key, author) = requested(context)?;
-    let draft = context.configs.draft(&key, author)?;
+    let draft = match context.configs.draft(&key, author) {
+        Err(ApiError::NoSuchItem { .. }) => {
+            return Ok(html! { (heading(context, &key, author)) (gone(context, &key, author)) });
+        }
+        draft => draft?,
+    };
     Ok(html! {
         (heading(context, &key, author))
         @if context.value("done").is_some() { (parts::done_notice(0)) }
         (details(context, &draft, &Params::from_query(None)).await)
     })
+}
+
+/// What has become of a draft that no longer exists.
+fn gone(context: &PageContext<'_>, key: &ConfigKey, author: &str) -> Markup {
+    html! {
+        p.notice #ended { @match context.configs.draft_end(key, author) {
+            Some(end) => (ending(context, &end)),
+            None => (text("draft.gone")),
+        } }
+        p.buttons {
+            @if context.configs.may_list(key) { a.button.quiet href=(entry_link(paths::CONFIG, key)) { (text("draft.open_entry")) } }
+            a.button.quiet href=(paths::CONFIGS_DRAFTS) { (text("entries.drafts")) }
+        }
+    }
 }
 
 fn heading(context: &PageContext<'_>, key: &ConfigKey, author: &str) -> Markup {
@@ -66,7 +87,7 @@ async fn details(context: &PageContext<'_>, draft: &ListedDraft, typed: &Params)
         @if !draft.note.is_empty() { p.description { (draft.note) } }
         (rejection_notice(draft.rejection.as_ref()))
         @if let Some((entry, comparison)) = &shown {
-            @let is_outdated = entry.is_outdated(ordinary.as_deref()) == Some(true);
+            @let is_outdated = draft.is_outdated();
             @if draft.is_own && context.configs.may_propose(key) { p.buttons {
                 a.button href=(proposal_link(key)) { @if is_outdated { (text("draft.update")) } @else { (text("common.edit")) } }
             } }
@@ -233,8 +254,10 @@ fn chosen_rule(form: &Params) -> Result<Option<GrayRule>, ApiError> {
     match form.raw("release") {
         Some("all") if inputs == [""; 3] => Ok(None),
         Some("all") => Err(ApiError::Invalid {
-            why: "to approve for all clients, clear the percentage, the addresses and the tag"
-                .to_owned(),
+            why: message!(
+                "draft_clear_rule",
+                "to approve for all clients, clear the percentage, the addresses and the tag"
+            ),
         }),
         _ => Ok(fields.edit(None)?.gray),
     }
@@ -254,16 +277,16 @@ async fn retry(
 ) -> HttpResponse {
     let page = html! {
         (heading(context, key, author))
-        p.notice role="alert" { (sentence!("draft.unconfirmed", error = message(error))) }
+        p.notice role="alert" { (sentence!("draft.unconfirmed", error = translated(error))) }
         @if let Ok(draft) = context.configs.draft(key, author) {
             (details(context, &draft, form).await)
         } @else {
-            p.buttons { a.button.quiet href=(entry_link(paths::CONFIG, key)) { (text("draft.open_entry")) } }
+            (gone(context, key, author))
             (kept_comment(form))
         }
     };
     let response = form_response(context, error.status(), &page);
-    reply::with_result(response, ChangeResult::Refused(error.to_string()))
+    reply::with_result(response, ChangeResult::Refused(error.to_message()))
 }
 
 #[cfg(test)]

@@ -4,17 +4,22 @@ use maud::{Markup, html};
 use rollcall_admin::config_store::drafts::ListedDraft;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
+use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::cluster_settings::draft_ends::DraftEnd;
 use rollcall_meta_core::config_store::{ConfigKey, Review};
+use rollcall_protocol::message;
 
 use super::comparison::LineTarget;
 use super::draft_page::{changes, withdrawal_form};
-use super::heading;
+use super::{entry_link, heading};
 use crate::namespaces::Namespace;
 use crate::texts::{sentence, text};
 use crate::{PageContext, callers, figures, link, parts, paths};
 
 /// The number of waiting drafts on a page. Each has a diff.
 const PAGE_ROWS: usize = limits::CONSOLE_PREVIEW_DIFFS_MAX;
+/// How long the list of entries tells an author that a draft has ended.
+const NEWS_MS: u64 = 86_400_000;
 
 /// The drafts that pass `is_shown`, the oldest first.
 fn select(context: &PageContext<'_>, is_shown: impl Fn(&ListedDraft) -> bool) -> Vec<ListedDraft> {
@@ -27,7 +32,10 @@ fn select(context: &PageContext<'_>, is_shown: impl Fn(&ListedDraft) -> bool) ->
 /// `/console/configs/drafts?offset=`.
 pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let offset = context.value("offset").map_or(Ok(0), str::parse::<usize>).map_err(|_| {
-        ApiError::Parameter { name: "offset", why: "must be a number of rows".to_owned() }
+        ApiError::Parameter {
+            name: "offset",
+            why: message!("list_offset", "must be a number of rows"),
+        }
     })?;
     let (waiting, own) = (select(context, |it| it.is_awaited), select(context, |it| it.is_own));
     // The list shrinks with each review.
@@ -42,6 +50,7 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
             h2 { (text("drafts.own")) " " span.soft { (own.len()) } }
             (table(context, &own, true))
         }
+        (own_ends(context))
         h2 { (text("drafts.waiting")) " " span.soft { (figures::count(waiting.len() as u64)) } }
         @if waiting.is_empty() { p.none { (text("drafts.none")) } }
         @for draft in waiting.iter().skip(offset).take(PAGE_ROWS) {
@@ -62,12 +71,62 @@ async fn summary(context: &PageContext<'_>, draft: &ListedDraft, has_time: bool)
     } } }
 }
 
-/// The notice on the list of entries, if drafts wait for the user.
-pub(super) fn waiting_notice(context: &PageContext<'_>) -> Markup {
-    let count = select(context, |it| it.is_awaited).len();
-    html! { @if count > 0 { p.notice #waiting { a href=(paths::CONFIGS_DRAFTS) {
-        (sentence!(if count == 1 { "drafts.one_waits" } else { "drafts.many_wait" }, count = figures::count(count as u64)))
-    } } } }
+/// The notices on the list of entries: of drafts that wait for the user, and of what has become of the user's own.
+pub(super) fn notices(context: &PageContext<'_>) -> Markup {
+    let drafts = context.configs.drafts();
+    let count = drafts.iter().filter(|it| it.is_awaited).count();
+    let own = || drafts.iter().filter(|it| it.is_own);
+    let mut ends = recent_ends(context, NEWS_MS);
+    ends.retain(|it| it.by != it.author);
+    let news = [
+        (ends.iter().filter(|it| it.is_approved).count(), "drafts.count_approved"),
+        (ends.iter().filter(|it| !it.is_approved).count(), "drafts.count_withdrawn"),
+        (own().filter(|it| it.rejection.is_some()).count(), "drafts.count_rejected"),
+        (
+            own().filter(|it| it.rejection.is_none() && it.is_outdated()).count(),
+            "drafts.count_outdated",
+        ),
+    ];
+    let news =
+        news.into_iter().filter(|it| it.0 > 0).map(|(count, key)| sentence!(key, count = count));
+    let news =
+        news.reduce(|earlier, next| sentence!("batch.count_list", earlier = earlier, next = next));
+    html! {
+        @if count > 0 { p.notice #waiting { a href=(paths::CONFIGS_DRAFTS) {
+            (sentence!(if count == 1 { "drafts.one_waits" } else { "drafts.many_wait" }, count = figures::count(count as u64)))
+        } } }
+        @if let Some(counts) = news { p.notice #news { a href=(paths::CONFIGS_DRAFTS) { (sentence!("drafts.news", counts = counts)) } } }
+    }
+}
+
+fn recent_ends(context: &PageContext<'_>, within_ms: u64) -> Vec<DraftEnd> {
+    match context.configs.has_any(Permission::ProposeConfig) && !context.credential.is_empty() {
+        true => context.configs.own_draft_ends(context.now_ms.saturating_sub(within_ms)),
+        false => Vec::new(),
+    }
+}
+
+fn own_ends(context: &PageContext<'_>) -> Markup {
+    let ends = recent_ends(context, limits::DRAFT_END_KEPT_MS);
+    html! { @if !ends.is_empty() {
+        h2 { (text("drafts.ended")) }
+        ul #ended { @for end in ends.iter().take(limits::CONSOLE_ROWS_MAX) { li {
+            @if context.configs.may_list(&end.key) { a href=(entry_link(paths::CONFIG, &end.key)) { (name(context, &end.key)) } }
+            @else { (name(context, &end.key)) }
+            " " (ending(context, end))
+        } } }
+    } }
+}
+
+/// Who has approved or withdrawn a draft, and when.
+pub(super) fn ending(context: &PageContext<'_>, end: &DraftEnd) -> Markup {
+    let (user, when) =
+        (html! { b { (callers::author(&end.by)) } }, parts::age(context.now_ms, end.at_ms));
+    sentence!(
+        if end.is_approved { "drafts.approved_by" } else { "drafts.withdrawn_by" },
+        user = user,
+        when = when
+    )
 }
 
 /// The section on the page of an entry, if it has drafts that the user may know of.
@@ -108,7 +167,10 @@ fn name(context: &PageContext<'_>, key: &ConfigKey) -> Markup {
 }
 
 pub(super) fn state_badge(draft: &ListedDraft) -> Markup {
-    html! { @if draft.rejection.is_none() { span.badge { (text("drafts.state_waiting")) } } @else { span.badge.lacking { (text("drafts.state_rejected")) } } }
+    html! {
+        @if draft.rejection.is_none() { span.badge { (text("drafts.state_waiting")) } } @else { span.badge.lacking { (text("drafts.state_rejected")) } }
+        @if draft.is_outdated() { " " span.badge.lacking { (text("drafts.state_outdated")) } }
+    }
 }
 
 /// Who has rejected a draft, and why.

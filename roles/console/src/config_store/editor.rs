@@ -21,6 +21,8 @@ use rollcall_core::limits;
 use rollcall_io::http::{HttpRequest, HttpResponse};
 use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::config_store::{BETA, ConfigEntry, ConfigKey, PERCENTAGE};
+use rollcall_protocol::message;
+use rollcall_protocol::message::ToMessage;
 
 use super::comparison::{LineTarget, compare_with};
 use super::form::{AS_DRAFT, EntryForm, UNKNOWN_ORIGIN};
@@ -29,8 +31,9 @@ use super::{
     PROTOCOL, content, entry_heading, entry_link, form_response, heading, permission_notice,
     proposal, textarea,
 };
-use crate::texts::{message, sentence, text};
-use crate::{PageContext, SIGN_IN, figures, link, namespaces, paths, redirect};
+use crate::namespace_choice::KnownNamespaces;
+use crate::texts::{sentence, text, translated};
+use crate::{PageContext, SIGN_IN, figures, link, paths, redirect};
 
 /// `GET /console/config/edit?namespace=&group=&dataId=&gray=&release=`. Without a dataId, it creates an
 /// entry. With `release=draft`, or for a user who may only propose, it is for a draft. With any other
@@ -110,7 +113,7 @@ pub async fn review(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpRes
         Ok(section) => (StatusCode::OK, section),
         Err(error) => (
             error.status(),
-            html! { p.notice role="alert" { (sentence!("editor.invalid", error = message(&error))) } },
+            html! { p.notice role="alert" { (sentence!("editor.invalid", error = translated(&error))) } },
         ),
     };
     Ok(respond(context, status, &fields, &section))
@@ -147,7 +150,7 @@ async fn publish(
     let [current, base] = stored(context, key, fields)?;
     let seen = call.params.raw("seen").unwrap_or(fields.base);
     if let Some(conflict) = current.as_ref().and_then(|it| fields.conflicts(it, seen).pop()) {
-        return Err(ApiError::Conflict { why: conflict.error.to_owned() });
+        return Err(ApiError::Conflict { why: conflict.error });
     }
     let mut edit = fields.edit(base.as_deref())?;
     edit.seen = current.filter(|_| fields.writes_attributes());
@@ -176,16 +179,19 @@ pub(super) fn page_of(key: &ConfigKey, gray_name: &str) -> String {
 pub(super) fn parse_form(request: &HttpRequest) -> Result<Params, ApiError> {
     // The parser's error may quote a part of the body.
     let form = Params::from_form(&request.head.headers, &request.body);
-    let form = form.map_err(|_| ApiError::Body { why: "is not a valid form".to_owned() })?;
+    let form = form.map_err(|_| ApiError::Body {
+        why: message!("batch_invalid_form", "is not a valid form"),
+    })?;
     // Without the script, a browser adds a carriage return to each line.
     let sizes = form.pairs().map(|(_, it)| it.len() - it.matches("\r\n").count());
     let limit = limits::CONSOLE_CONFIG_BYTES_MAX;
     if sizes.sum::<usize>()
         > limit + limits::CONFIG_HEADER_BYTES_MAX + limits::CONFIG_BETA_ADDRESSES_BYTES_MAX
     {
-        let why = format!(
-            "the console edits up to {}; use `rollcall config set`",
-            figures::bytes(limit as u64)
+        let why = message!(
+            "editor_too_large",
+            "the console edits up to {size}; use `rollcall config set`",
+            size = figures::bytes(limit as u64)
         );
         return Err(ApiError::Invalid { why });
     }
@@ -204,7 +210,9 @@ async fn review_section(
     let exists = context.configs.has(&key, &gray_name);
     if exists && fields.md5.is_empty() {
         let version = fields.edit(None)?.to_entry(&key, None, context.now_ms)?;
-        return Err(ApiError::Conflict { why: format!("config entry {version} already exists") });
+        return Err(ApiError::Conflict {
+            why: message!("entry_exists", "config entry {entry} already exists", entry = version),
+        });
     }
     if exists || context.configs.has(&key, "") {
         context.configs.check_read(&key)?;
@@ -222,7 +230,12 @@ async fn review_section(
     let is_outdated = current.is_none() && fields.origin.is_some_and(|it| it != ordinary_md5);
     let missed = super::missed_notice(context, &entry);
     let comparison = compare_with(context, base, Some(Arc::new(entry)), LineTarget::Editor).await;
-    let is_risky = is_conflict || is_outdated || !conflicts.is_empty() || comparison.has_warning;
+    let unknown = KnownNamespaces::of_entries(context).warning(key.namespace());
+    let is_risky = unknown.is_some()
+        || is_conflict
+        || is_outdated
+        || !conflicts.is_empty()
+        || comparison.has_warning;
     Ok(html! {
         @if is_conflict { @if let Some(current) = &current {
             p.notice role="alert" { (text("editor.changed")) }
@@ -238,6 +251,7 @@ async fn review_section(
         }
         div.reviewed {
             h2 { (text("editor.changes")) }
+            (unknown.unwrap_or_default())
             (missed)
             (comparison.markup)
             p.buttons { button.grave[is_risky] name="reviewed" value=(md5) formaction={ (paths::CONFIG_EDIT) "?seen=" (seen) } {
@@ -254,9 +268,9 @@ async fn retry(
     error: &ApiError,
 ) -> HttpResponse {
     let review = review_section(context, fields).await.unwrap_or_default();
-    let section = html! { p.notice role="alert" { (sentence!("editor.unconfirmed", error = message(error))) } (review) };
+    let section = html! { p.notice role="alert" { (sentence!("editor.unconfirmed", error = translated(error))) } (review) };
     let response = respond(context, error.status(), fields, &section);
-    reply::with_result(response, ChangeResult::Refused(error.to_string()))
+    reply::with_result(response, ChangeResult::Refused(error.to_message()))
 }
 
 pub(super) fn respond(
@@ -286,7 +300,7 @@ fn form(context: &PageContext<'_>, fields: &EntryForm<'_>, review: &Markup) -> M
     };
     html! {
         @if let Some(key) = &key { (entry_heading(context, key, title)) } @else { (heading(new_title)) }
-        p.notice #restored hidden { (text("editor.restored")) button.quiet type="button" { (text("editor.discard")) } }
+        p.notice #restored hidden { (text("editor.restored")) " " span {} button.quiet type="button" { (text("editor.discard")) } }
         form.editor method="post" action={ (target) "#review" } autocomplete="off" {
             input type="hidden" name="md5" value=(fields.md5);
             input type="hidden" name="base" value=(fields.base);
@@ -312,11 +326,11 @@ fn attribute_fields(context: &PageContext<'_>, fields: &EntryForm<'_>) -> Markup
     let is_named = !is_new || !fields.revision.is_empty();
     let is_listed = kinds.contains(&fields.kind) || is_new && fields.kind.is_empty();
     html! {
-        @if is_new { datalist #namespaces { (namespaces::suggestions(context)) } }
         div.fields {
             label { span { (text("editor.data_id")) } input name="dataId" value=(fields.data_id) required readonly[is_named]; }
             label { span { (text("common.entries_group")) } input name="group" value=(fields.group) required readonly[is_named]; }
-            label { span { (text("common.namespace_id")) } input name="namespace" list="namespaces" value=(fields.namespace) required readonly[is_named]; }
+            @if is_named { label { span { (text("common.namespace_id")) } input name="namespace" value=(fields.namespace) readonly; } }
+            @else { (KnownNamespaces::of_entries(context).fields(fields.namespace, None)) }
             label { span { (text("common.type")) } select name="type" {
                 @if is_new { option value="" { (text("editor.type_from_name")) } }
                 @if !is_listed {

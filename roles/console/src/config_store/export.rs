@@ -13,10 +13,11 @@ use rollcall_base::config_store::transfer::export_body;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::message;
 
 use super::{background, entry_count, heading, permission_notice};
 use crate::namespaces::Namespace;
-use crate::texts::{message, sentence, text};
+use crate::texts::{sentence, text, translated};
 use crate::{PageContext, link, paths, with_security_headers};
 
 const HEADING: &str = "export.title";
@@ -42,9 +43,10 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     })
     .await?;
     if is_stale {
-        warnings.push(
-            "this node cannot reach a majority, so it may lack the latest changes".to_owned(),
-        );
+        warnings.push(message!(
+            "batch_export_stale",
+            "this node cannot reach a majority, so it may lack the latest changes"
+        ));
     }
     let used = context.configs.namespaces();
     let used = used.iter().map(|(id, count)| (id.as_str(), Some(*count as u64)));
@@ -64,7 +66,7 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
                 b { (entry_count(count)) }
                 span.soft { " " (scope) }
             }
-            @for warning in &warnings { p.notice { (sentence!("common.warning_warning", warning = message(warning))) } }
+            @for warning in &warnings { p.notice { (sentence!("common.warning_warning", warning = translated(warning))) } }
             @if count > 0 { p.buttons {
                 a.button href=(link(paths::CONFIGS_DOWNLOAD, &[("namespace", namespace), ("group", group)])) { (text("export.download")) }
             } }
@@ -76,14 +78,14 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
 pub async fn download(context: &PageContext<'_>, _: &ApiCall) -> Result<HttpResponse, ApiError> {
     let Some(permit) = wait_for_permit(|| PERMIT.with(LargeResponsePermit::take)).await else {
         return Err(ApiError::Unavailable {
-            why: "another export is in progress; try again".to_owned(),
+            why: message!("batch_export_busy", "another export is in progress; try again"),
         });
     };
     let ExportSelection { namespace, group, entries, .. } =
         export::select(context.configs, context.params).await?;
     if entries.is_empty() {
         return Err(ApiError::NoSuchItem {
-            why: "there is no entry to export that you may read".to_owned(),
+            why: message!("batch_export_empty", "there is no entry to export that you may read"),
         });
     }
     let memory = Arc::clone(context.node.facts().listings.transfers());

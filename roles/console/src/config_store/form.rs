@@ -3,37 +3,45 @@
 //! The form carries a checksum of each attribute as the edit found it. An attribute that the user has
 //! not touched is therefore left as it is, and one that someone else has changed too is a conflict.
 
-use rollcall_admin::config_store::ScopedConfigs;
-use rollcall_admin::config_store::{ConfigEdit, record};
+use rollcall_admin::config_store::{ConfigEdit, ScopedConfigs, record};
 use rollcall_base::config_store::aes;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::config_store::{
     ConfigCondition, ConfigEntry, ConfigKey, GrayRule, Percent, address_list,
 };
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::{Name, mix};
 
 use super::comparison::percentage;
 use super::textarea;
+use crate::namespace_choice;
 
 /// The conflict for each result of [`EntryForm::attributes`].
 const CONFLICTS: [Conflict; 6] = [
-    Conflict { error: "someone else has changed the type", notice_key: "editor.type_changed" },
     Conflict {
-        error: "someone else has changed the application",
+        error: message!("editor_type_changed", "someone else has changed the type"),
+        notice_key: "editor.type_changed",
+    },
+    Conflict {
+        error: message!("editor_application_changed", "someone else has changed the application"),
         notice_key: "editor.application_changed",
     },
     Conflict {
-        error: "someone else has changed the description",
+        error: message!("editor_description_changed", "someone else has changed the description"),
         notice_key: "editor.description_changed",
     },
-    Conflict { error: "someone else has changed the tags", notice_key: "editor.tags_changed" },
     Conflict {
-        error: "someone else has changed the addresses",
+        error: message!("editor_tags_changed", "someone else has changed the tags"),
+        notice_key: "editor.tags_changed",
+    },
+    Conflict {
+        error: message!("editor_addresses_changed", "someone else has changed the addresses"),
         notice_key: "editor.addresses_changed",
     },
     Conflict {
-        error: "someone else has changed the percentage",
+        error: message!("editor_percentage_changed", "someone else has changed the percentage"),
         notice_key: "editor.percentage_changed",
     },
 ];
@@ -45,8 +53,7 @@ pub(super) const UNKNOWN_ORIGIN: &str = "unknown";
 
 /// The texts about an attribute that both the user and someone else have changed.
 pub(super) struct Conflict {
-    /// It is English, because the audit log has it.
-    pub(super) error: &'static str,
+    pub(super) error: Message,
     pub(super) notice_key: &'static str,
 }
 
@@ -107,7 +114,7 @@ impl<'a> EntryForm<'a> {
     pub(super) fn submitted(form: &'a Params) -> Self {
         let field = |name| form.raw(name).unwrap_or_default();
         Self {
-            namespace: field("namespace").trim(),
+            namespace: namespace_choice::chosen_in(form),
             group: field("group").trim(),
             data_id: field("dataId").trim(),
             kind: field("type"),
@@ -146,10 +153,11 @@ impl<'a> EntryForm<'a> {
         let rule =
             match (self.is_gray, beta_ips, tag, percent.map(str::parse::<Percent>).transpose()) {
                 (false, ..) => Ok(None),
-                (true, .., Err(error)) => Err(error.to_string()),
-                (true, None, None, Ok(None)) => {
-                    Err("a gray release needs addresses or a tag, or a percentage".to_owned())
-                }
+                (true, .., Err(error)) => Err(error.to_message()),
+                (true, None, None, Ok(None)) => Err(message!(
+                    "editor_needs_rule",
+                    "a gray release needs addresses or a tag, or a percentage"
+                )),
                 (true, .., Ok(percent)) => record::gray_rule(beta_ips, tag, percent),
             };
         rule.map_err(|why| ApiError::Invalid { why })

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use maud::{Markup, html};
 use rollcall_admin::api::ApiCall;
+use rollcall_admin::config_store::ListedEntry;
 use rollcall_admin::config_store::gray::{
     REPOLL_WAIT, Replaces, outdated_warning, required_name_in, status_of,
 };
-use rollcall_admin::config_store::{ListedEntry, ScopedConfigs};
 use rollcall_base::admin_api::config_store::GrayStatus;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
@@ -17,13 +17,15 @@ use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::config_store::{
     BETA, ConfigEntry, ConfigKey, GrayRule, InvalidPercent, PERCENTAGE,
 };
+use rollcall_protocol::message::ToMessage;
 
 use super::comparison::compare;
 use super::editor::parse_form;
 use super::versions::approval_text;
 use super::{PROTOCOL, content, entry_heading, entry_link, fact_list, permission_notice};
 use crate::namespaces::Namespace;
-use crate::texts::{message, sentence, text};
+use crate::shown::Shown;
+use crate::texts::{sentence, text, translated};
 use crate::{PageContext, figures, link, parts, paths, redirect};
 
 /// The section on the page of an entry, if it has gray versions.
@@ -102,7 +104,7 @@ pub(super) fn about(
     }
 }
 
-fn audience(name: &str, rule: &str) -> Markup {
+pub(super) fn audience(name: &str, rule: &str) -> Markup {
     match name {
         BETA => sentence!("gray.for_addresses", addresses = rule.replace(',', ", ")),
         PERCENTAGE => sentence!("gray.for_share", share = rule),
@@ -114,7 +116,7 @@ fn notices(status: &GrayStatus, is_shown: impl Fn(&str) -> bool) -> Markup {
     let versions = status.versions.iter().filter(|it| is_shown(&it.name));
     html! {
         (parts::unresponsive_notice(&status.unanswered))
-        @for warning in versions.flat_map(|it| &it.warnings) { p.notice role="alert" { (sentence!("common.warning_warning", warning = message(warning))) } }
+        @for warning in versions.flat_map(|it| &it.warnings) { p.notice role="alert" { (sentence!("common.warning_warning", warning = translated(warning))) } }
     }
 }
 
@@ -122,6 +124,21 @@ fn notices(status: &GrayStatus, is_shown: impl Fn(&str) -> bool) -> Markup {
 fn requested(context: &PageContext<'_>) -> Result<ListedEntry, ApiError> {
     let key = context.configs.key_in(context.params)?;
     context.configs.find(&key, &required_name_in(context.params)?)
+}
+
+/// Tells a release from a later one with the same name, and from itself before any change.
+fn state(context: &PageContext<'_>, gray: &ListedEntry) -> Shown {
+    let (rule, md5) = (gray.gray().map(GrayRule::expression), gray.readable().map(|it| it.md5()));
+    Shown::of((gray.modified_ms(), rule, md5, context.configs.has(gray.key(), "")))
+}
+
+/// Checks that a form is for the release with this name as it is now.
+async fn check_shown(
+    context: &PageContext<'_>,
+    key: &ConfigKey,
+    name: &str,
+) -> Result<(), ApiError> {
+    Shown::check(context, async || Ok(state(context, &context.configs.find(key, name)?))).await
 }
 
 /// How a promotion would change the ordinary version.
@@ -170,7 +187,7 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
             a.button.quiet href=(entry_link(paths::CONFIG_LISTENERS, key)) { (text("common.listeners")) }
             @if may_write { a.button.quiet href=(gray_link(paths::CONFIG_GRAY_STOP, key, name)) { (text("gray.ask_stop")) } }
         }
-        @if may_write { (widening_form(&gray)) }
+        @if may_write { (widening_form(context, &gray)) }
         h2 { (text("gray.differences")) }
         (comparison)
         @if let Some(gray) = gray.readable() { details { summary { (text("common.whole_content")) } (content(context, gray, false)) } }
@@ -178,8 +195,8 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     })
 }
 
-fn widening_form(gray: &ListedEntry) -> Markup {
-    let target = entry_link(paths::CONFIG_GRAY_WIDEN, gray.key());
+fn widening_form(context: &PageContext<'_>, gray: &ListedEntry) -> Markup {
+    let target = state(context, gray).bind(&entry_link(paths::CONFIG_GRAY_WIDEN, gray.key()));
     let percent = gray.gray().and_then(GrayRule::percent).map(u8::from);
     html! { @if gray.gray_name() == BETA { form.search method="post" action=(target) {
         label { span { (text("gray.further_addresses")) } input name="betaIps" required placeholder="10.0.0.8, 10.0.0.9"; }
@@ -216,7 +233,7 @@ pub async fn confirm_promotion(context: &PageContext<'_>) -> Result<Markup, ApiE
     let comparison = differences(context, ordinary, readable).await;
     Ok(html! {
         (heading)
-        @if let Some(warning) = &warning { p.notice role="alert" { (sentence!("common.warning_warning", warning = message(warning))) } }
+        @if let Some(warning) = &warning { p.notice role="alert" { (sentence!("common.warning_warning", warning = translated(warning))) } }
         (missed)
         p { (text("gray.promote_effects")) }
         (comparison)
@@ -228,10 +245,12 @@ pub async fn confirm_promotion(context: &PageContext<'_>) -> Result<Markup, ApiE
 pub async fn confirm_stop(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let gray = requested(context)?;
     let (key, name) = (gray.key(), gray.gray_name());
-    let target = gray_link(paths::CONFIG_GRAY_STOP, key, name);
+    let condition = gray.readable().map(|it| format!("&ifMd5={}", it.md5()));
+    let target = gray_link(paths::CONFIG_GRAY_STOP, key, name) + &condition.unwrap_or_default();
     let has_ordinary = context.configs.has(key, "");
     Ok(html! {
         (entry_heading(context, key, about(gray.gray(), "gray.stop_title", "gray.stop_title_share")))
+        p.description { (audience(name, gray.gray().map_or("", GrayRule::expression))) }
         p {
             @if has_ordinary { (text("gray.stop_effects")) }
             @else { (text("gray.stop_effects_without_ordinary")) }
@@ -249,7 +268,7 @@ fn confirmation(
 ) -> Markup {
     let (key, name) = (gray.key(), gray.gray_name());
     html! { @if context.configs.may_write(key) {
-        form.buttons method="post" action=(target) {
+        form.buttons method="post" action=(state(context, gray).bind(target)) {
             (button)
             a.button.quiet href=(gray_link(paths::CONFIG_GRAY, key, name)) { (text("common.cancel")) }
         }
@@ -257,14 +276,17 @@ fn confirmation(
 }
 
 /// `POST /console/config/gray/widen?namespace=&group=&dataId=`, with the form field `betaIps` or `grayPercent`.
-pub async fn widen(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn widen(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let configs = context.configs;
     let (key, form) = (configs.key_in(&call.params)?, parse_form(&call.request)?);
     let editor = configs.editor(PROTOCOL);
     let name = if let Some(percent) = form.raw("grayPercent") {
-        let invalid = |error: InvalidPercent| ApiError::Invalid { why: error.to_string() };
+        let invalid = |error: InvalidPercent| ApiError::Invalid { why: error.to_message() };
+        check_shown(context, &key, PERCENTAGE).await?;
         editor.raise_percent(&key, percent.parse().map_err(invalid)?).await?;
         PERCENTAGE
     } else {
+        check_shown(context, &key, BETA).await?;
         editor.widen_beta(&key, form.raw("betaIps").unwrap_or_default()).await?;
         BETA
     };
@@ -272,17 +294,21 @@ pub async fn widen(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespon
 }
 
 /// `POST /console/config/gray/promote`, with the parameters of the admin API.
-pub async fn promote(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn promote(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let configs = context.configs;
     let (key, name) = (configs.key_in(&call.params)?, required_name_in(&call.params)?);
     let (md5, replaces) = (call.params.raw("ifMd5"), Replaces::from_params(&call.params)?);
+    check_shown(context, &key, &name).await?;
     configs.editor(PROTOCOL).promote_gray(&key, &name, md5, replaces).await?;
     Ok(redirect(&(entry_link(paths::CONFIG, &key) + "&done=true")))
 }
 
 /// `POST /console/config/gray/stop?namespace=&group=&dataId=&gray=`.
-pub async fn stop(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn stop(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let configs = context.configs;
     let (key, name) = (configs.key_in(&call.params)?, required_name_in(&call.params)?);
-    configs.editor(PROTOCOL).stop_gray(&key, &name, None).await?;
+    check_shown(context, &key, &name).await?;
+    configs.editor(PROTOCOL).stop_gray(&key, &name, call.params.raw("ifMd5")).await?;
     Ok(redirect(&match configs.find(&key, "") {
         Ok(_) => entry_link(paths::CONFIG, &key) + "&done=true",
         Err(_) => link(paths::CONFIGS, &[("done", "true")]),

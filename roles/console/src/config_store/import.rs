@@ -16,12 +16,14 @@ use rollcall_core::limits;
 use rollcall_io::http::{ClientPresence, HttpResponse};
 use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::config_store::dump::WorkBudget;
+use rollcall_protocol::message;
 use rollcall_protocol::nacos::Form;
 
 use super::batch::{BatchFields, BatchForm, BatchStep, EntryBatch, form_end, presence};
 use super::{background, heading, permission_notice};
+use crate::namespace_choice::KnownNamespaces;
 use crate::texts::{sentence, text};
-use crate::{PageContext, figures, namespaces, paths};
+use crate::{PageContext, figures, paths};
 
 const HEADING: &str = "import.title";
 /// The rest of a request is for the fields and the names of the files.
@@ -62,7 +64,9 @@ async fn submit(
     let upload = background::run_upload(move || {
         // The parser's error may quote a part of the body.
         let form = Form::of_request(None, Some(&content_type), &body);
-        let form = form.map_err(|_| ApiError::Body { why: "is not a valid form".to_owned() })?;
+        let form = form.map_err(|_| ApiError::Body {
+            why: message!("batch_invalid_form", "is not a valid form"),
+        })?;
         let fields = BatchFields::of(&form)?;
         let export = read(&Form::files(&content_type, &body), &fields, &mut memory, &presence).map(
             |mut export| {
@@ -92,7 +96,7 @@ fn read(
 ) -> Result<Export, ApiError> {
     let invalid = |why| ApiError::Invalid { why };
     if files.is_empty() {
-        return Err(invalid("choose the files to import".to_owned()));
+        return Err(invalid(message!("batch_no_files", "choose the files to import")));
     }
     record::key(&fields.namespace, &fields.group, "any").map_err(invalid)?;
     files.iter().try_for_each(|(_, bytes)| memory.add(archive::directory_memory_bytes(bytes)))?;
@@ -114,7 +118,14 @@ fn read(
             1 => reader.add_file(name, &mut Cursor::new(bytes)),
             _ => reader.add_selected(name, &mut Cursor::new(bytes)),
         };
-        added.map_err(|why| invalid(format!("cannot import {name:.256}: {why}")))
+        added.map_err(|why| {
+            invalid(message!(
+                "batch_bad_file",
+                "cannot import {name}: {why}",
+                name = format_args!("{name:.256}"),
+                why
+            ))
+        })
     });
     let export = reader.finish();
     reserved?;
@@ -125,15 +136,21 @@ fn to_batch(export: Export, now_ms: u64) -> Result<EntryBatch, ApiError> {
     let Export { entries, invalid, warnings, namespaces } = export;
     let (count, limit) = (entries.len(), limits::CONSOLE_IMPORT_ENTRIES_MAX);
     if count > limit {
-        let why = format!(
-            "the files have {count} entries, and the console imports up to {limit}; use `rollcall config import`"
+        let why = message!(
+            "batch_entry_limit",
+            "the files have {count} entries, and the console imports up to {limit}; use `rollcall config import`",
+            count,
+            limit
         );
         return Err(ApiError::Invalid { why });
     }
     let (count, limit) = (namespaces.len(), limits::CONSOLE_PREVIEW_ROWS_MAX);
     if count > limit {
-        let why = format!(
-            "the files have {count} namespaces, and the console imports up to {limit}; use `rollcall config import`"
+        let why = message!(
+            "batch_namespace_limit",
+            "the files have {count} namespaces, and the console imports up to {limit}; use `rollcall config import`",
+            count,
+            limit
         );
         return Err(ApiError::Invalid { why });
     }
@@ -152,9 +169,8 @@ fn form(context: &PageContext<'_>, fields: &BatchFields, review: &Markup) -> Mar
                 input type="file" name="file" multiple required data-count-max=(FILES_MAX) data-bytes-max=(FILES_BYTES_MAX) data-too-large=(too_large);
             }
             noscript { p.soft { (text("import.choose_again")) } }
-            datalist #namespaces { (namespaces::suggestions(context)) }
             div.fields {
-                label { span { (text("common.namespace_id")) } input name="namespace" list="namespaces" value=(fields.namespace) placeholder=(text("import.default_namespace")); }
+                (KnownNamespaces::of_entries(context).fields(&fields.namespace, Some(text("import.default_namespace"))))
                 label { span { (text("common.entries_group")) } input name="group" list="groups" value=(fields.group) placeholder=(text("import.default_group")); }
                 (fields.conflict_field())
             }

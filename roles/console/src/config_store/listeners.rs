@@ -6,13 +6,14 @@ use rollcall_base::admin_api::config_store::ClusterListeners;
 use rollcall_base::http::params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_protocol::message;
 use rollcall_protocol::model::listeners::ListenerState;
 
 use super::{entry_heading, gray};
 use crate::texts::{sentence, text};
 use crate::{PageContext, figures, link, parts};
 
-const REFRESH_SECONDS: u32 = 2;
+const REFRESH_SECONDS: u64 = 2;
 /// The values of the parameter `state`.
 const STATES: [(&str, ListenerState); 3] = [
     ("denied", ListenerState::Denied),
@@ -87,7 +88,7 @@ fn position(context: &PageContext<'_>) -> Result<Option<ListenerPosition>, ApiEr
     let named = STATES.into_iter().find(|(name, _)| context.value("state") == Some(*name));
     let (_, state) = named.ok_or_else(|| ApiError::Parameter {
         name: "state",
-        why: "must be denied, pending or notified".to_owned(),
+        why: message!("batch_listener_state", "must be denied, pending or notified"),
     })?;
     Ok(Some((state, params::connection("after", address)?)))
 }

@@ -14,11 +14,13 @@ use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
 use rollcall_meta_core::namespaces;
+use rollcall_protocol::message;
+use rollcall_protocol::message::ToMessage;
 use rollcall_protocol::nacos::tools::namespaces::{NamespaceInfo, new_id};
 
 use super::editor::parse_form;
 use super::{form_response, heading, permission_notice};
-use crate::texts::{message, sentence, text};
+use crate::texts::{sentence, text, translated};
 use crate::{PageContext, figures, link, parts, paths, redirect};
 
 /// `GET /console/namespaces?after=`.
@@ -32,24 +34,32 @@ pub async fn page(context: &PageContext<'_>) -> Markup {
     listed.extend(namespaces::all(&settings).filter(|(id, _)| context.sees_namespace(id)));
     listed.retain(|id, _| *id > after);
     let last = listed.keys().nth(rows - 1).filter(|_| listed.len() > rows);
+    let may_change = context.configs.may_change_namespaces();
     let next = last.map(|id| link(paths::NAMESPACES, &[("after", id)]));
     html! {
         (heading(text("common.namespaces")))
+        @if context.value("done").is_some() { (parts::done_notice(0)) }
         @if let Some(id) = context.params.raw("created").filter(|id| context.sees_namespace(id) && namespaces::is_created(&settings, id)) {
             p.notice.well role="status" { (sentence!("namespace_list.created", id = id)) }
         }
         div.wide { table {
-            thead { tr { th scope="col" { (text("namespace_list.name")) } th scope="col" { (text("namespace_list.id")) } th scope="col" { (text("common.description")) } th.number scope="col" { (text("namespace_list.entries")) } } }
+            thead { tr { th scope="col" { (text("namespace_list.name")) } th scope="col" { (text("namespace_list.id")) } th scope="col" { (text("common.description")) } th.number scope="col" { (text("namespace_list.entries")) }
+                @if may_change { th scope="col" { span.unseen { (text("common.actions")) } } }
+            } }
             tbody { @for (id, info) in listed.iter().take(rows) { tr {
                 th scope="row" { a href=(link(paths::CONFIGS, &[("namespace", id)])) { @if info.name.trim().is_empty() { (id) } @else { (info.name) } } }
                 td { code { (id) } }
                 td.metadata { (info.description.as_deref().unwrap_or_default()) }
                 td.number data-before=(text("namespace_list.entries_before")) { (figures::count(counts.get(*id).map_or(0, |it| *it as u64))) }
+                @if may_change { td.actions { @let is_created = namespaces::is_created(&settings, id);
+                    @if is_created || namespaces::check_new_id(id).is_ok() { a href=(link(paths::NAMESPACE, &[("id", id)])) { (text("namespace_list.ask_rename")) span.unseen { " " (id) } } }
+                    @if is_created { " " a href=(link(paths::NAMESPACE_DELETE, &[("id", id)])) { (text("entry.ask_delete")) span.unseen { " " (id) } } }
+                } }
             } } }
         } }
         (parts::pagination(!after.is_empty(), paths::NAMESPACES.to_owned(), next))
         h2 { (text("namespace_list.new")) }
-        @if context.configs.may_change_namespaces() { (form(&Params::default())) }
+        @if may_change { (form(&Params::default())) }
         @else if context.user.is_signed_in { p.soft { (sentence!("namespace_list.permission")) } }
         @else { (permission_notice(context, Permission::WriteConfig)) }
     }
@@ -66,11 +76,11 @@ pub async fn create(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpRes
         Err(error) => {
             let page = html! {
                 (heading(text("namespace_list.new")))
-                p.notice role="alert" { (sentence!("namespace_list.failed", error = message(&error))) }
+                p.notice role="alert" { (sentence!("namespace_list.failed", error = translated(&error))) }
                 (form(&fields))
             };
             let response = form_response(context, error.status(), &page);
-            reply::with_result(response, ChangeResult::Refused(error.to_string()))
+            reply::with_result(response, ChangeResult::Refused(error.to_message()))
         }
     })
 }
@@ -79,12 +89,11 @@ pub async fn create(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpRes
 async fn store(context: &PageContext<'_>, fields: &Params) -> Result<String, ApiError> {
     let invalid = |why| ApiError::Invalid { why };
     let field = |name| fields.raw(name).unwrap_or_default().trim();
-    let description = Some(field("description")).filter(|it| !it.is_empty());
-    let info = NamespaceInfo::new(field("name"), description).map_err(invalid)?;
+    let info = super::namespace::info_in(fields)?;
     let id = new_id(field("id"), host::random_bytes()).map_err(invalid)?;
     let why = match namespaces::check_new_id(&id) {
-        Ok(()) => format!("namespace {id} already exists"),
-        Err(error) => error.to_string(),
+        Ok(()) => message!("namespace_exists", "namespace {id} already exists", id),
+        Err(error) => error.to_message(),
     };
     let mut created = import::create_namespaces(context.configs, &[(id, info)]).await?;
     created.pop().ok_or(ApiError::Conflict { why })

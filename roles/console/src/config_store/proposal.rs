@@ -16,6 +16,8 @@ use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::config_store::{
     ConfigCondition, ConfigEntry, ConfigKey, ConfigPart, Draft,
 };
+use rollcall_protocol::message;
+use rollcall_protocol::message::ToMessage;
 
 use super::comparison::{LineTarget, compare_draft};
 use super::draft_page::{other_change, rejection_notice};
@@ -23,7 +25,8 @@ use super::drafts::draft_link;
 use super::editor::{open, parse_form, respond};
 use super::form::EntryForm;
 use super::{PROTOCOL, content, textarea};
-use crate::texts::{message, sentence, text};
+use crate::namespace_choice::KnownNamespaces;
+use crate::texts::{sentence, text, translated};
 use crate::{PageContext, link, paths, redirect};
 
 /// What is stored for the entry of a form.
@@ -90,7 +93,7 @@ pub async fn review(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpRes
         Ok(section) => (StatusCode::OK, section),
         Err(error) => (
             error.status(),
-            html! { p.notice role="alert" { (sentence!("proposal.invalid", error = message(&error))) } },
+            html! { p.notice role="alert" { (sentence!("proposal.invalid", error = translated(&error))) } },
         ),
     };
     Ok(respond(context, status, &fields, &section))
@@ -111,11 +114,11 @@ pub async fn submit(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpRes
         Err(error) => {
             let fields = EntryForm { is_gray: false, ..fields };
             let section = html! {
-                p.notice role="alert" { (sentence!("proposal.unconfirmed", error = message(&error))) }
+                p.notice role="alert" { (sentence!("proposal.unconfirmed", error = translated(&error))) }
                 (review_section(context, &fields).await.unwrap_or_default())
             };
             let response = respond(context, error.status(), &fields, &section);
-            reply::with_result(response, ChangeResult::Refused(error.to_string()))
+            reply::with_result(response, ChangeResult::Refused(error.to_message()))
         }
     };
     let detail = fields.key(context.configs).map(|key| format!("entry={key}"));
@@ -151,7 +154,7 @@ async fn review_section(
     let note = textarea::restore_line_endings(fields.note.trim(), "");
     ConfigPart::Comment
         .check(note.len())
-        .map_err(|it| ApiError::Invalid { why: it.to_string() })?;
+        .map_err(|it| ApiError::Invalid { why: it.to_message() })?;
     let (stored, may_read) = (Stored::of(context, &key), context.configs.may_read(&key));
     let Stored { ordinary, previous, .. } = &stored;
     let mut edit = if may_read { stored.edit(fields)? } else { fields.edit(None)? };
@@ -159,12 +162,18 @@ async fn review_section(
         edit.prepare_proposal(&key, [ordinary.as_deref(), previous.as_deref()], context.now_ms)?;
     let current_md5 = ordinary.as_ref().map_or("", |it| it.md5());
     if current_md5 == entry.md5() {
-        return Err(ApiError::Invalid { why: format!("{key} already has this content") });
+        return Err(ApiError::Invalid {
+            why: message!("draft_without_change", "{key} already has this content", key),
+        });
     }
     let revision = stored.draft().map_or("", Draft::revision);
     let outdated = outdated_notice(context, fields.md5, ordinary.as_ref()).await;
     let comparison = compare_draft(context, ordinary.clone(), entry, LineTarget::Editor).await;
-    let is_risky = outdated.is_some() || revision != fields.revision || comparison.has_warning;
+    let unknown = KnownNamespaces::of_entries(context).warning(key.namespace());
+    let is_risky = unknown.is_some()
+        || outdated.is_some()
+        || revision != fields.revision
+        || comparison.has_warning;
     Ok(html! {
         @if !may_read { p.notice {
             (text("proposal.unreadable"))
@@ -173,6 +182,7 @@ async fn review_section(
         @if let Some(notice) = &outdated { (notice) }
         div.reviewed {
             h2 { (text("proposal.changes")) }
+            (unknown.unwrap_or_default())
             (comparison.markup)
             p.buttons {
                 button.grave[is_risky] name="reviewed" value={ (revision) "-" (fields.md5) } formaction=(paths::CONFIG_DRAFT_PROPOSE) {

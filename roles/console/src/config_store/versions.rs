@@ -11,13 +11,16 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::Permission;
+use rollcall_meta_core::config_store::ConfigEntry;
 use rollcall_meta_core::config_store::{Approval, ConfigKey, VersionSummary};
 
 use super::comparison::{LineTarget, compare, compare_with};
+use super::deeds::Deed;
 use super::{PROTOCOL, content, entry_heading, entry_link, gray, heading, permission_notice};
 use crate::namespaces::Namespace;
 use crate::paths::{CONFIG, CONFIG_HISTORY, CONFIG_PURGE, CONFIG_ROLLBACK, CONFIG_VERSION};
-use crate::texts::{message, sentence, text};
+use crate::shown::Shown;
+use crate::texts::{sentence, text, translated};
 use crate::{PageContext, callers, figures, link, parts, redirect};
 
 /// The number of versions on the page of an entry.
@@ -27,19 +30,23 @@ const LATEST_ROWS: usize = 5;
 pub(super) async fn latest(context: &PageContext<'_>, key: &ConfigKey) -> Option<Markup> {
     context.configs.check_read(key).ok()?;
     match versions::latest(context.configs, key, LATEST_ROWS).await {
-        Ok(page) => (page.total > 0).then(|| html! {
+        Ok(page) if page.total == 0 => None,
+        Ok(page) => Some(html! {
             h2 { (text("common.versions")) " " span.soft { (figures::count(page.total as u64)) } }
-            (table(context, &page.versions, false, true))
+            (table(context, &page.versions, false, true).await)
             @if context.user.may_administer { p { a href=(entry_link(CONFIG_PURGE, key)) { (text("purge.ask")) } } }
             @if page.total > LATEST_ROWS { p { a href=(entry_link(CONFIG_HISTORY, key)) { (text("versions.all")) } } }
         }),
-        Err(error) => Some(html! { h2 { (text("common.versions")) } p.notice { (message(error)) } }),
+        Err(error) => {
+            Some(html! { h2 { (text("common.versions")) } p.notice { (translated(error)) } })
+        }
     }
 }
 
 /// `/console/config/history?namespace=&group=&dataId=&named=&deleted=&below=`.
 pub async fn list_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
-    let search = VersionSearch::from_params(context.configs, context.params).await?;
+    let mut search = VersionSearch::from_params(context.configs, context.params).await?;
+    search.only_missing = search.only_deletions;
     let title = match &search.key {
         Some(key) => entry_heading(context, key, text("common.versions")),
         None => heading(text("common.recent_changes")),
@@ -67,19 +74,23 @@ pub async fn list_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
             } }
             button { (text("common.search")) }
         } }
-        @if !found.versions.is_empty() { (table(context, &found.versions, search.key.is_none(), search.below.is_none())) }
+        @if !found.versions.is_empty() { (table(context, &found.versions, search.key.is_none(), search.below.is_none()).await) }
         @else if found.next.is_some() { p.none { (text("versions.no_match_yet")) } }
         @else { p.none { (text("versions.none")) } }
         (parts::pagination(search.below.is_some(), page_below(""), found.next.map(|it| page_below(&it.to_string()))))
     })
 }
 
-fn table(
+async fn table(
     context: &PageContext<'_>,
     rows: &[VersionSummary],
     shows_names: bool,
     is_first_page: bool,
 ) -> Markup {
+    let mut deeds = Vec::new();
+    for version in rows {
+        deeds.push(Deed::of(context, version).await);
+    }
     html! { div.wide { table #versions {
         thead { tr {
             th scope="col" { (text("common.version")) }
@@ -87,7 +98,7 @@ fn table(
             @for column in ["versions.change", "common.time", "versions.key", "common.address", "versions.through"] { th scope="col" { (text(column)) } }
             th scope="col" { span.unseen { (text("common.actions")) } }
         } }
-        tbody { @for (number, version) in rows.iter().enumerate() {
+        tbody { @for (number, (version, deed)) in rows.iter().zip(&deeds).enumerate().filter(|(_, (_, deed))| deed.is_listed()) {
             @let key = &version.key;
             @let is_latest = is_first_page && rows[..number].iter().all(|it| it.key != *key || it.gray_name != version.gray_name);
             tr {
@@ -95,27 +106,17 @@ fn table(
                 @if shows_names { td.entry {
                     span.soft { (Namespace::OfConfig.show(context, key.namespace())) "/" (key.group()) "/" } a href=(entry_link(CONFIG, key)) { (key.data_id()) }
                 } }
-                td.went[version.after.is_none()] { (change(version)) @if !version.gray_name.is_empty() { " " (gray::badge(&version.gray_name)) }
+                td.went[deed.is_loss()] { (deed.render())
                     @if let Some(approval) = &version.approval { div.excerpt { (approval_text(approval)) } }
                 }
                 td { (parts::age(context.now_ms, version.at_ms)) }
                 td { (callers::author(&version.author.name)) }
                 td { (address(version)) }
-                td.soft { (callers::interface(&version.author.protocol)) }
-                td.actions { @if version.is_purged() { span.soft { (text("purge.done")) } } @else if context.configs.may_write(key) { (row_action(version, is_latest)) } }
+                td.soft { (callers::interface(version.author.interface())) }
+                td.actions { @if version.is_purged() { span.soft { (text("purge.done")) } } @else if context.configs.may_write(key) { (row_action(context, version, is_latest)) } }
             }
         } }
     } } }
-}
-
-fn change(version: &VersionSummary) -> &'static str {
-    match versions::action(version) {
-        "create" => text("versions.change_create"),
-        "update" => text("versions.change_update"),
-        "delete" => text("versions.change_delete"),
-        "stop" => text("versions.change_stop"),
-        other => other,
-    }
 }
 
 /// Who has proposed and approved some content, and the comment.
@@ -132,8 +133,11 @@ pub(super) fn approval_text(Approval { author, review }: &Approval) -> Markup {
     sentence!(key, author = author, reviewer = reviewer, comment = review.comment.as_str())
 }
 
-fn row_action(version: &VersionSummary, is_latest: bool) -> Markup {
+fn row_action(context: &PageContext<'_>, version: &VersionSummary, is_latest: bool) -> Markup {
+    let has_ended =
+        !version.gray_name.is_empty() && !context.configs.has(&version.key, &version.gray_name);
     let (label, is_before) = match (&version.before, &version.after) {
+        (_, after) if has_ended => (text("versions.ask_restart"), after.is_none()),
         (_, None) => (text("versions.ask_restore"), true),
         _ if !is_latest => (text("versions.ask_roll_back"), false),
         (Some(_), _) => (text("versions.ask_undo"), true),
@@ -153,17 +157,17 @@ pub async fn version_page(context: &PageContext<'_>) -> Result<Markup, ApiError>
     let id = versions::id_in(context.params, "version")?;
     let loaded = versions::load(context.configs, &key, id).await?;
     let (version, summary) = (&loaded.version, loaded.version.summary());
+    let deed = Deed::of(context, &summary).await;
     let comparison =
         compare_with(context, version.before.clone(), version.after.clone(), LineTarget::Viewer)
             .await;
     let shown = version.after.as_deref().or(version.before.as_deref());
     let facts = [
-        ("versions.change", change(&summary).render()),
-        ("versions.gray_version", gray::description(shown.and_then(|it| it.gray())).render()),
+        ("versions.change", deed.render()),
         ("common.time", parts::time(version.at_ms)),
         ("versions.key", html! { (callers::author(&version.author.name)) }),
         ("common.address", address(&summary).render()),
-        ("versions.through", html! { (callers::interface(&version.author.protocol)) }),
+        ("versions.through", html! { (callers::interface(version.author.interface())) }),
     ];
     Ok(html! {
         (entry_heading(context, &key, sentence!("versions.numbered", id = version.id)))
@@ -198,18 +202,23 @@ pub async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup, ApiEr
         Some(it) => format!("&ifMd5={}&reviewed={}", it.md5(), rollback::checksum(it)),
         None => "&ifAbsent=true".to_owned(),
     };
-    let comparison = compare(context, current, Some(Arc::clone(&target.entry))).await;
+    let restarts = !gray_name.is_empty() && current.is_none();
+    // Until then, the clients of a release that has ended get the ordinary content.
+    let replaced = current.or_else(|| context.configs.read(key, "").ok());
+    let comparison = compare(context, replaced, Some(Arc::clone(&target.entry))).await;
     let title =
         if target.is_before { "versions.roll_back_before" } else { "versions.roll_back_to" };
     Ok(html! {
         (entry_heading(context, key, sentence!(title, id = target.id)))
-        @if !gray_name.is_empty() { p.notice { (gray::about(target.entry.gray(), "versions.only_gray", "versions.only_gray_share")) } }
+        @if restarts { p.notice role="alert" { (gray::about(target.entry.gray(), "versions.restarts", "versions.restarts_share")) } }
+        @else if !gray_name.is_empty() { p.notice { (gray::about(target.entry.gray(), "versions.only_gray", "versions.only_gray_share")) } }
+        @if let Some(rule) = target.entry.gray() { p.description { (gray::audience(rule.name(), rule.expression())) } }
         (super::missed_notice(context, &target.entry))
         p { (text("versions.roll_back_effects")) }
         (comparison.markup)
         @if context.configs.may_write(key) {
-            form.buttons method="post" action={ (rollback_link(key, target.id, target.is_before)) (condition) } {
-                button { (text("versions.roll_back")) }
+            form.buttons method="post" action=(ordinary_state(context, key).bind(&(rollback_link(key, target.id, target.is_before) + &condition))) {
+                button.grave[restarts] { (text(if restarts { "versions.restart" } else { "versions.roll_back" })) }
                 a.button.quiet href=(entry_link(CONFIG, key)) { (text("common.cancel")) }
             }
         } @else { (permission_notice(context, Permission::WriteConfig)) }
@@ -217,10 +226,20 @@ pub async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup, ApiEr
 }
 
 /// `POST /console/config/rollback`, with the parameters of the admin API.
-pub async fn roll_back(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub async fn roll_back(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let configs = context.configs;
     let rollback = Rollback::from_params(configs, &call.params).await?;
+    Shown::check(context, async || Ok(ordinary_state(context, &rollback.key))).await?;
     rollback.perform(&configs.editor(PROTOCOL)).await?;
     Ok(redirect(&(entry_link(CONFIG, &rollback.key) + "&done=true")))
+}
+
+/// The ordinary content, with which the page compares a gray release that has ended.
+fn ordinary_state(context: &PageContext<'_>, key: &ConfigKey) -> Shown {
+    Shown::of(context.configs.read(key, "").ok().as_deref().map(ConfigEntry::md5))
 }
 
 fn address(version: &VersionSummary) -> String {

@@ -10,16 +10,19 @@ use rollcall_core::limits;
 use rollcall_core::query::contains_ignoring_case;
 use rollcall_meta_core::overrides::{EffectiveInstance, effective_instances};
 use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::refusal::RefusalKind;
 
-use super::{INSTANCES, STATE, Target, health_badge, shortened, state_badges};
+use super::{INSTANCES, STATE, Target, health_badge, state_badges};
 use crate::paths::INSTANCE;
-use crate::texts::{message, sentence, text};
+use crate::texts::{sentence, text, translated};
 use crate::{PageContext, figures, parts};
 
 /// The number of metadata entries in a row.
 const METADATA_ENTRIES_MAX: usize = 8;
+/// The number of characters shown of a metadata key or value.
+const METADATA_CHARS_MAX: usize = 100;
 
 type Predicate = fn(&EffectiveInstance) -> bool;
 
@@ -60,13 +63,13 @@ pub(crate) async fn section(
     let selected = STATES.iter().find(|it| it.0 == state);
     let (_, _, has_state) = selected.ok_or_else(|| ApiError::Parameter {
         name: STATE,
-        why: "must be serving, unhealthy, offline or overridden".to_owned(),
+        why: message!("instance_state_filter", "must be serving, unhealthy, offline or overridden"),
     })?;
     let found = match find(context, service, *has_state).await {
         Ok(found) => found,
         Err(error) => {
             return Ok(
-                html! { p.notice { (sentence!("instances.unavailable", error = message(error))) } },
+                html! { p.notice { (sentence!("instances.unavailable", error = translated(error))) } },
             );
         }
     };
@@ -130,7 +133,7 @@ async fn find(
                 *count += u64::from(has_state(&it));
             }
             if has_state(&it) {
-                let cells = cells(&it);
+                let cells = html! { td { (health_badge(&it)) } (cells(&Target { context, service, address: &it.address }, &it)) };
                 budget.add(cells.0.len())?;
                 found.rows.push(Row {
                     address: it.address,
@@ -157,15 +160,26 @@ fn matches(it: &EffectiveInstance, word: &str) -> bool {
         || metadata.any(|(key, value)| contains(&format!("{key}={value}")))
 }
 
-pub(super) fn cells(it: &EffectiveInstance) -> Markup {
+/// The cells that follow the health.
+pub(super) fn cells(target: &Target<'_>, it: &EffectiveInstance) -> Markup {
     let metadata = &it.instance.metadata;
+    let is_long = |text: &str| text.chars().nth(METADATA_CHARS_MAX).is_some();
+    let is_cut = metadata.len() > METADATA_ENTRIES_MAX
+        || metadata.iter().any(|(key, value)| is_long(key) || is_long(value));
     html! {
-        td { (health_badge(it)) }
         td { (state_badges(it)) }
         td.number data-before=(text("instances.cell_weight")) { (it.instance.weight) }
         td.metadata {
             @for (key, value) in metadata.iter().take(METADATA_ENTRIES_MAX) { span.pair { (shortened(key)) "=" (shortened(value)) } " " }
-            @if metadata.len() > METADATA_ENTRIES_MAX { span.soft { (sentence!("service.more", count = metadata.len() - METADATA_ENTRIES_MAX)) } }
+            @if metadata.len() > METADATA_ENTRIES_MAX { span.soft { (sentence!("service.more", count = metadata.len() - METADATA_ENTRIES_MAX)) } " " }
+            @if is_cut { a href={ (target.link(INSTANCE)) "#metadata" } { (text("instances.whole_metadata")) } }
         }
+    }
+}
+
+fn shortened(text: &str) -> String {
+    match text.char_indices().nth(METADATA_CHARS_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
     }
 }

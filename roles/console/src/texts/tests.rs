@@ -1,15 +1,17 @@
 //! Checks the catalogs against each other and against the source.
 
+mod messages;
+
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use maud::html;
 
 use super::*;
 
 /// The Rust and JavaScript files below a folder, apart from the tests.
-fn sources(folder: &Path) -> Vec<String> {
+fn sources(folder: &Path) -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     for path in fs::read_dir(folder).expect("a folder").map(|it| it.expect("an entry").path()) {
         if path.file_stem().is_some_and(|it| it == "tests" || it == "target") {
@@ -17,7 +19,8 @@ fn sources(folder: &Path) -> Vec<String> {
         } else if path.is_dir() {
             found.extend(sources(&path));
         } else if path.extension().is_some_and(|it| it == "rs" || it == "js") {
-            found.push(fs::read_to_string(path).expect("a text file"));
+            let source = fs::read_to_string(&path).expect("a text file");
+            found.push((path, source));
         }
     }
     found
@@ -25,7 +28,7 @@ fn sources(folder: &Path) -> Vec<String> {
 
 fn source_of(folders: &[&str]) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    folders.iter().flat_map(|it| sources(&root.join(it))).collect()
+    folders.iter().flat_map(|it| sources(&root.join(it))).map(|it| it.1).collect()
 }
 
 fn is_name(text: &str) -> bool {
@@ -36,7 +39,11 @@ fn is_name(text: &str) -> bool {
 /// The names of the values and links of a text.
 fn names_in(template: &str) -> BTreeSet<&str> {
     let links = template.split("](").skip(1).filter_map(|it| Some(it.split_once(')')?.0));
-    parts(template).filter_map(|it| it.1).chain(links).filter(|it| is_name(it)).collect()
+    let values = template
+        .split('{')
+        .skip(1)
+        .filter_map(|it| Some(it.split_once('}')?.0.trim_end_matches(":?")));
+    values.chain(links).filter(|it| is_name(it)).collect()
 }
 
 /// The arguments of a call whose text follows its opening parenthesis.
@@ -44,7 +51,9 @@ fn arguments(call: &str) -> Vec<&str> {
     let (mut found, mut start, mut depth, mut is_quoted) = (Vec::new(), 0, 0, false);
     for (at, character) in call.char_indices() {
         match character {
-            '"' if !call[..at].ends_with(['\\', '\'']) => is_quoted = !is_quoted,
+            '"' if !call[..at].ends_with(if is_quoted { '\\' } else { '\'' }) => {
+                is_quoted = !is_quoted
+            }
             _ if is_quoted => {}
             '(' | '[' | '{' => depth += 1,
             ')' | ']' | '}' if depth > 0 => depth -= 1,
@@ -82,7 +91,8 @@ fn the_catalogs_have_the_same_keys_once_and_the_same_values() {
         assert_eq!(Vec::from_iter(faulty), [""; 0], "malformed or repeated");
     }
     let [english, chinese] = Language::ALL.map(|it| {
-        BTreeSet::from_iter(catalog(it).iter().map(|(key, text)| (*key, names_in(text))))
+        let own = catalog(it).iter().filter(|(key, _)| !key.starts_with(MESSAGE_PREFIX));
+        BTreeSet::from_iter(own.map(|(key, text)| (*key, names_in(text))))
     });
 
     assert_eq!(Vec::from_iter(english.symmetric_difference(&chinese)), Vec::<&(_, _)>::new());
@@ -119,28 +129,6 @@ fn every_call_gives_the_values_of_its_text() {
 }
 
 #[test]
-fn the_pattern_of_each_message_is_in_the_source_and_finds_its_translation() {
-    // Long texts continue on the next line after a backslash.
-    let source = source_of(&["core", "io", "roles"]);
-    let source = String::from_iter(source.split("\\\n").map(str::trim_start)).replace("\\\"", "\"");
-    let mut faults = Vec::new();
-    for (key, pattern) in section(Language::English, MESSAGE_PREFIX) {
-        let sample = |template| {
-            String::from_iter(parts(template).map(|(literal, name)| {
-                name.map_or(literal.to_owned(), |name| format!("{literal}<{name}>"))
-            }))
-        };
-        let is_translated =
-            Language::Chinese.during(|| message(sample(pattern)) == sample(text(key)));
-        if !is_translated || !parts(pattern).all(|(literal, _)| source.contains(literal)) {
-            faults.push(key);
-        }
-    }
-
-    assert_eq!(faults, [""; 0]);
-}
-
-#[test]
 fn a_value_stays_text_and_is_not_searched_for_further_values() {
     let (name, bold, mut out) = ("<i>`{to}`", html! { b { "x" } }, String::new());
     let values: [(_, &dyn Render); 3] = [("name", &name), ("bold", &bold), ("to", &"/?a&\"")];
@@ -149,29 +137,4 @@ fn a_value_stays_text_and_is_not_searched_for_further_values() {
 
     let expected = "&lt;&lt;i&gt;`{to}` <code>[x] <b>x</b></code> <a href=\"/?a&amp;&quot;\">go <b>x</b></a> {other} ` [";
     assert_eq!(out, expected);
-}
-
-#[test]
-fn a_pattern_matches_only_a_whole_message() {
-    let pattern = "no {kind} in {place}.";
-
-    assert_eq!(
-        values_in(pattern, "no a in b in c."),
-        Some(vec![("kind", "a"), ("place", "b in c")])
-    );
-    for other in ["no a in b", " no a in b.", "no a.", ""] {
-        assert_eq!(values_in(pattern, other), None, "{other}");
-    }
-    assert_eq!(Language::Chinese.during(|| message("an unknown error")), "an unknown error");
-}
-
-#[test]
-fn a_message_inside_another_is_translated_on_its_own() {
-    let inner = "3 of 10 publishers have not registered again since the restart";
-
-    let [alone, nested] = [inner.to_owned(), format!("Resolved: node a is degraded: {inner}")]
-        .map(|it| Language::Chinese.during(|| message(it)));
-
-    assert!(!alone.contains("publishers"), "{alone}");
-    assert_eq!(nested, format!("已恢复：节点 a 已降级：{alone}"));
 }

@@ -9,6 +9,7 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_base::http::time::utc;
 use rollcall_cluster::history::{HistoryEntry, HistoryFilter, HistoryPage};
 use rollcall_core::limits;
+use rollcall_protocol::message;
 
 const PAGE_ROWS: usize = 200;
 /// The rows of a search: the page, up to two pages of newer rows, and older ones.
@@ -41,10 +42,10 @@ impl HistoryCursor {
 
     pub(super) fn parse(params: &Params, filter: &HistoryFilter) -> Result<Self, ApiError> {
         let number = |name| {
-            params
-                .value(name)
-                .map_or(Ok(0), str::parse::<u64>)
-                .map_err(|_| ApiError::Parameter { name, why: "must be a number".to_owned() })
+            params.value(name).map_or(Ok(0), str::parse::<u64>).map_err(|_| ApiError::Parameter {
+                name,
+                why: message!("parameter_number", "must be a number"),
+            })
         };
         Ok(Self {
             until_ms: filter.until_ms.unwrap_or(u64::MAX),

@@ -130,7 +130,7 @@ impl<'a> TargetChanges<'a> {
         let records = Vec::from_iter(entries.iter().map(|it| &it.record));
         match (TargetWriter(&self.job.target).create(&records), entries) {
             (Ok(stored), _) => {
-                self.on_warnings(stored.warnings);
+                self.on_warnings(stored.warnings.into_iter().map(String::from).collect());
                 entries.iter().enumerate().try_for_each(|(index, entry)| {
                     let result = creation_result(stored.actions.get(index));
                     self.on_result(EntryAction::Create, entry.key, result)

@@ -40,7 +40,7 @@ impl TargetWriter<'_> {
     ) -> Fallible<Vec<String>> {
         let mut body = record.changes_from(&self.current(key, listed)?, false);
         body["ifMd5"] = listed.md5.as_str().into();
-        Ok(self.set(key, &body)?.warnings)
+        Ok(self.set(key, &body)?.warnings.into_iter().map(String::from).collect())
     }
 
     /// Deletes an entry that is as it was listed.

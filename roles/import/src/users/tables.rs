@@ -89,9 +89,7 @@ impl UserTables {
                 continue;
             };
             if let Err(why) = NacosPermission::new(&resource, &action, nacos3) {
-                tables
-                    .role_problems
-                    .insert(format!("{role}, permission {resource}"), why.to_owned());
+                tables.role_problems.insert(format!("{role}, permission {resource}"), why.into());
             } else {
                 request.permissions.insert(format!("{action}:{resource}"));
             }

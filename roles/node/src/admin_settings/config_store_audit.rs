@@ -27,7 +27,7 @@ pub(super) fn audit(
     };
     for entry in write.command.entries() {
         if let Some(why) = size_warning(entry.content()) {
-            tracing::warn!(target: "rollcall::control", %entry, why, "config entry is too large for SDKs");
+            tracing::warn!(target: "rollcall::control", %entry, why = why.as_str(), "config entry is too large for SDKs");
         }
     }
     let (action, changed) = describe(&write.command);
@@ -38,7 +38,7 @@ pub(super) fn audit(
     let (author, [before, after]) = (&write.context.author, stores);
     let is_changed = |id: &(_, _)| !is_partial || before.find(*id) != after.find(*id);
     for (key, gray) in changed.into_iter().filter(is_changed) {
-        let (user, protocol) = (author.name.as_str(), author.protocol.as_str());
+        let (user, protocol) = (author.name.as_str(), author.interface());
         audit!(
             info,
             AuditLine {

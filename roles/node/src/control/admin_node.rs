@@ -32,6 +32,8 @@ use rollcall_meta_core::config_store::{
 use rollcall_meta_core::membership::Problem;
 use rollcall_meta_core::{MetaCommand, MetaState, UnfilteredConfigs};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_protocol::support::listing_memory::ListingMemory;
 use rollcall_raft::raft::RecoveryPoint;
@@ -40,7 +42,7 @@ use super::Control;
 use crate::core_client::{timed_out, total_affected};
 
 /// The error for a cluster operation on a standalone node.
-const NOT_IN_CLUSTER: &str = "this node is not part of a cluster";
+const NOT_IN_CLUSTER: Message = message!("standalone", "this node is not part of a cluster");
 
 impl ConfigNode for Control {
     fn configs(&self) -> Ref<'_, ConfigStore> {
@@ -84,7 +86,7 @@ impl admin::AdminNode for Control {
             degraded_reasons: problems,
             unready_reason: problem
                 .as_ref()
-                .map(Problem::to_string)
+                .map(ToMessage::to_message)
                 .or_else(|| self.login_setup.unready_reason(&self.meta())),
             is_isolated: member.is_some_and(|member| member.machine().is_isolated()),
             warnings: warnings.chain(crate::time_scale::notice(&self.meta())).collect(),
@@ -132,7 +134,7 @@ impl admin::AdminNode for Control {
 
     fn query_core(&self, core: CoreId, query: Query) -> Pending<Result<QueryResult, QueryError>> {
         if self.phase.get() == NodePhase::Starting {
-            let why = "the node is still starting".to_owned();
+            let why = message!("still_starting", "the node is still starting");
             let core = Some(core);
             return Box::pin(ready(Err(QueryError { core, why })));
         }
@@ -141,7 +143,8 @@ impl admin::AdminNode for Control {
         }
         let pending = self.cores.pending_count();
         if pending >= limits::QUERIES_IN_FLIGHT_MAX {
-            let why = format!("{pending} admin queries are in progress; retry");
+            let why =
+                message!("queries_busy", "{pending} admin queries are in progress; retry", pending);
             return Box::pin(ready(Err(QueryError { core: None, why })));
         }
         let answer = self.cores.request(core, |ticket| ToCore::Query(ticket, query));
@@ -207,16 +210,16 @@ impl admin::AdminNode for Control {
         })
     }
 
-    fn change_meta(&self, node: NodeId, runs: bool) -> Pending<Result<(), String>> {
+    fn change_meta(&self, node: NodeId, runs: bool) -> Pending<Result<(), Message>> {
         match self.member.get() {
-            Some(member) => Box::pin(Rc::clone(member).change_meta(node, runs)),
+            Some(member) => Box::pin(with_key(Rc::clone(member).change_meta(node, runs))),
             None => Box::pin(ready(Err(NOT_IN_CLUSTER.to_owned()))),
         }
     }
 
-    fn recover(&self) -> Pending<Result<RecoveryPoint, String>> {
+    fn recover(&self) -> Pending<Result<RecoveryPoint, Message>> {
         match self.member.get() {
-            Some(member) => Box::pin(Rc::clone(member).recover_cluster()),
+            Some(member) => Box::pin(with_key(Rc::clone(member).recover_cluster())),
             None => Box::pin(ready(Err(NOT_IN_CLUSTER.to_owned()))),
         }
     }
@@ -298,4 +301,9 @@ pub(crate) fn initial_facts(
         listings,
         pressure: NodePressure::default(),
     }
+}
+
+/// The reason of a failed change of the meta nodes comes from Raft or from another node, as a text.
+async fn with_key<T>(change: impl Future<Output = Result<T, String>>) -> Result<T, Message> {
+    change.await.map_err(|reason| message!("meta_change_failed", "{reason}", reason))
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use rollcall_cluster::load::{LoadSigns, LoadWatch};
 use rollcall_meta_core::membership::{CoreWatch, Problem};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::CoreId;
 
 /// The health of the cores. In a cluster, the membership machine probes them instead.
@@ -14,7 +15,7 @@ pub(super) struct CoreHealth {
     /// Why a standalone node cannot serve.
     problem: Option<Problem>,
     /// The reason for each degraded core.
-    degraded: BTreeMap<CoreId, String>,
+    degraded: BTreeMap<CoreId, Message>,
 }
 
 impl CoreHealth {
@@ -31,14 +32,14 @@ impl CoreHealth {
         self.problem.clone()
     }
 
-    pub(super) fn set_degraded(&mut self, core: CoreId, reason: Option<String>) {
+    pub(super) fn set_degraded(&mut self, core: CoreId, reason: Option<Message>) {
         match reason {
             Some(reason) => self.degraded.insert(core, reason),
             None => self.degraded.remove(&core),
         };
     }
 
-    pub(super) fn degraded_reasons(&self) -> Vec<String> {
+    pub(super) fn degraded_reasons(&self) -> Vec<Message> {
         let mut reasons: Vec<_> = self.degraded.values().cloned().collect();
         // Several cores may report the same reason.
         reasons.dedup();

@@ -3,12 +3,11 @@
 
 use std::rc::Rc;
 
-use rollcall_admin::catalog;
 use rollcall_admin::config_store::ConfigNode;
 use rollcall_admin::config_store::clients::ClientEditor;
 use rollcall_admin::operations::{dns_names, history, overrides, settings};
 use rollcall_admin::queries::scan::name_changes;
-use rollcall_admin::{AdminNode, QueryError, cluster_listens, readiness};
+use rollcall_admin::{AdminNode, QueryError, catalog, cluster_listens, readiness};
 use rollcall_base::messages::{
     ClientConfigWrite, ControlRequest, ControlResponse, OverrideRequest,
 };
@@ -79,7 +78,7 @@ impl Control {
                 respond(overrides::instances_of(&*self, &service, address.as_ref()).await)
             }
             ControlRequest::SearchHistory(filter, respond) => {
-                respond(history::json_for_client(&*self, *filter).await)
+                respond(history::json_for_client(&*self, *filter).await.map_err(String::from))
             }
             ControlRequest::CatchUp(respond) => {
                 settings::catch_up(&*self).await.ok()?;

@@ -10,6 +10,7 @@ use rollcall_io::executor::rt;
 use rollcall_io::links::refuses_connections;
 use rollcall_meta_core::membership::{Action, Event, HealthReport, HealthSummary};
 use rollcall_meta_core::{MetaCommand, drained};
+use rollcall_protocol::message::MessageParts;
 use rollcall_protocol::model::names::NodeId;
 use rollcall_raft::database::encode;
 
@@ -17,7 +18,7 @@ use super::member::ClusterMember;
 use super::messages::{LeaseRenewal, RENEW, ROUND_REQUEST};
 use super::notices;
 
-/// A `HealthReport` and then its `condition`, `load` and `memory` fields, to the leader, without a response.
+/// A `HealthReport` and then its `condition`, `load` and `memory` fields and the parts of its reasons, to the leader, without a response.
 pub(super) const HEALTH_REPORT: LinkTopic = LinkTopic(13);
 /// A `HealthSummary` and then its `loads` and `failover_room` fields, from the leader, without a response.
 pub(super) const HEALTH_SUMMARY: LinkTopic = LinkTopic(14);
@@ -140,12 +141,19 @@ impl ClusterMember {
     }
 
     fn send_report(&self, leader: NodeId, report: &HealthReport) {
-        let body = encode(&(report, report.condition, report.load, report.memory));
+        let body = encode(&(
+            report,
+            report.condition,
+            report.load,
+            report.memory,
+            MessageParts::of(&report.reasons),
+        ));
         self.notify(&[leader], HEALTH_REPORT, &body);
     }
 
     fn send_summary(&self, nodes: &[NodeId], summary: &HealthSummary) {
-        let body = encode(&(summary, &summary.loads, &summary.failover_room));
+        let reasons = MessageParts::of(summary.unhealthy.iter().flat_map(|it| &it.reasons));
+        let body = encode(&(summary, &summary.loads, &summary.failover_room, reasons));
         self.notify(nodes, HEALTH_SUMMARY, &body);
     }
 

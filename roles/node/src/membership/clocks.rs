@@ -12,6 +12,8 @@ use rollcall_cluster::clock_skew::{ClockReading, ClockSkew, skews_from_reference
 use rollcall_core::worker::ToCore;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::NodeId;
 use rollcall_raft::database::{decode, encode};
 
@@ -85,11 +87,26 @@ impl ClusterMember {
     }
 
     /// That skew, as a reason why the node is degraded.
-    pub(crate) fn clock_warning(&self) -> Option<String> {
+    pub(crate) fn clock_warning(&self) -> Option<Message> {
         let (skew, state) = (self.clock_skew()?, self.state());
         let seconds = Duration::from_millis(skew.difference_ms).as_secs_f64();
-        let side = if skew.is_ahead { "ahead of" } else { "behind" };
-        let peer = state.node(skew.peer).map_or("another node", |it| &*it.name);
-        Some(format!("its clock is {seconds:.0} s {side} that of {peer}; synchronize the clocks"))
+        let seconds = format!("{seconds:.0}");
+        let peer = state
+            .node(skew.peer)
+            .map_or(message!("another_node", "another node"), |it| it.name.to_message());
+        Some(match skew.is_ahead {
+            true => message!(
+                "health_clock_ahead",
+                "its clock is {seconds} s ahead of that of {peer}; synchronize the clocks",
+                seconds,
+                peer
+            ),
+            false => message!(
+                "health_clock_behind",
+                "its clock is {seconds} s behind that of {peer}; synchronize the clocks",
+                seconds,
+                peer
+            ),
+        })
     }
 }

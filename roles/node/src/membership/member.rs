@@ -21,6 +21,7 @@ use rollcall_meta_core::cluster::{ClusterState, NodeRecord};
 use rollcall_meta_core::consensus::LogIndex;
 use rollcall_meta_core::membership::{Event, LocalStatus, Membership, Phase};
 use rollcall_protocol::machine::{Instant, Machine};
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::NodeId;
 use rollcall_raft::raft::{RaftHandle, RaftOptions};
 
@@ -206,9 +207,9 @@ impl ClusterMember {
     }
 
     /// Tells the machine about the rest of the process. `warnings` say why the node is degraded.
-    pub(crate) fn set_status(self: &Rc<Self>, mut warnings: Vec<String>) {
+    pub(crate) fn set_status(self: &Rc<Self>, mut warnings: Vec<Message>) {
         let raft = self.raft_status().unwrap_or_default();
-        warnings.extend(raft.fatal_error);
+        warnings.extend(raft.fatal_error.map(super::status::raft_failure));
         let others = self.raft_options.others.iter();
         let foreign = others.filter_map(|address| self.links.foreign_cluster_at(address));
         self.handle(Event::ControlLinks(self.links.nodes()));

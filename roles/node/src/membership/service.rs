@@ -6,7 +6,9 @@ use std::rc::Rc;
 use rollcall_cluster::link::{LinkTopic, Peer};
 use rollcall_io::links::{LinkService, ReplyFuture};
 use rollcall_meta_core::membership::{Event, HealthReport, HealthSummary};
+use rollcall_protocol::message::MessageParts;
 use rollcall_raft::database::{decode, encode};
+use serde::de::DeserializeOwned;
 
 use super::actions::{HEALTH_REPORT, HEALTH_SUMMARY};
 use super::member::ClusterMember;
@@ -51,11 +53,15 @@ impl LinkService for MembershipService {
                 }
                 None
             }
-            HEALTH_REPORT => decode(&body).map(|(report, condition, load, memory)| {
-                Event::Report(node, HealthReport { condition, load, memory, ..report })
+            HEALTH_REPORT => with_parts(&body).map(|((report, condition, load, memory), parts)| {
+                let mut report = HealthReport { condition, load, memory, ..report };
+                parts.restore(&mut report.reasons);
+                Event::Report(node, report)
             }),
-            HEALTH_SUMMARY => decode(&body).map(|(summary, loads, failover_room)| {
-                Event::Summary(node, HealthSummary { loads, failover_room, protocol, ..summary })
+            HEALTH_SUMMARY => with_parts(&body).map(|((summary, loads, failover_room), parts)| {
+                let mut summary = HealthSummary { loads, failover_room, protocol, ..summary };
+                parts.restore(summary.unhealthy.iter_mut().flat_map(|it| &mut it.reasons));
+                Event::Summary(node, summary)
             }),
             ROUND_REQUEST => decode(&body).map(|request| Event::RoundRequest(node, request)),
             _ => None,
@@ -64,4 +70,9 @@ impl LinkService for MembershipService {
             member.handle(event);
         }
     }
+}
+
+/// Decodes a value and the parts of its messages, which link protocol 16 does not have.
+fn with_parts<T: DeserializeOwned>(body: &[u8]) -> Option<(T, MessageParts)> {
+    decode(body).or_else(|| Some((decode(body)?, MessageParts::default())))
 }

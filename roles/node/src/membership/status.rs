@@ -6,6 +6,8 @@ use rollcall_cluster::slots::{self, NodeState, Slot, SlotRow, SlotTable};
 use rollcall_meta_core::cluster::NodeRecord;
 use rollcall_meta_core::drained;
 use rollcall_meta_core::membership::lacks_copies;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::{DataInfoId, NodeId};
 
 use super::member::ClusterMember;
@@ -155,13 +157,18 @@ impl ClusterMember {
     }
 
     /// Why the node's membership is degraded.
-    pub(crate) fn degraded_reasons(&self) -> Vec<String> {
-        let broken = self.raft_status().and_then(|health| health.fatal_error);
+    pub(crate) fn degraded_reasons(&self) -> Vec<Message> {
+        let broken = self.raft_status().and_then(|health| health.fatal_error).map(raft_failure);
+
         let lost = || {
             let is_lost = self.leader().is_none();
-            is_lost.then(|| "no Raft leader: operator settings and membership cannot change, so failed nodes are not replaced and lists may be stale".to_owned())
+            is_lost.then(|| message!("health_no_leader", "no Raft leader: operator settings and membership cannot change, so failed nodes are not replaced and lists may be stale"))
         };
         let differences = self.machine().setting_differences().to_vec();
         broken.or_else(lost).into_iter().chain(differences).collect()
     }
+}
+
+pub(super) fn raft_failure(error: String) -> Message {
+    message!("raft_failed", "{error}", error)
 }

@@ -8,6 +8,7 @@ use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted};
+use rollcall_protocol::message::Message;
 
 /// Sends a body between two texts. A long one goes in pieces, between which the core serves its
 /// other clients.
@@ -22,9 +23,11 @@ pub(crate) async fn catalog_response(
     let until = Clock::monotonic() + limits::HTTP_RESPONSE_TIMEOUT;
     let body = HttpBody::produced(async move |mut sink| {
         sink.send(head).await;
-        while let Some(piece) = listing.next_piece().map_err(|it| Interrupted(it.to_string()))? {
+        while let Some(piece) =
+            listing.next_piece().map_err(|it| Interrupted(Message::verbatim(it)))?
+        {
             if Clock::monotonic() >= until {
-                return Err(Interrupted("the response was read too slowly".to_owned()));
+                return Err(Interrupted(Message::verbatim("the response was read too slowly")));
             }
             sink.send(piece).await;
             rt::yield_now().await;

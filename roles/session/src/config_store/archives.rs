@@ -104,7 +104,14 @@ impl ClientConfigs {
             Ok::<_, ImportFailure>((entries, invalid, memory))
         });
         let (entries, unrecognized, _memory) = unpacked.await??;
-        Ok(self.store_import(client, entries, policy, unrecognized).await?)
+        Ok(self
+            .store_import(
+                client,
+                entries,
+                policy,
+                unrecognized.into_iter().map(String::from).collect(),
+            )
+            .await?)
     }
 
     /// Passes the entries to the importer of the control executor, one batch at a time.

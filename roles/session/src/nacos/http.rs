@@ -5,6 +5,7 @@ use rollcall_core::access::{Caller, Grant};
 use rollcall_core::persistent::PersistentUpdate;
 use rollcall_io::http::{HttpRequest, HttpResponse};
 use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::message::ToMessage;
 use rollcall_protocol::nacos::{Form, NacosService};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
@@ -69,7 +70,7 @@ impl<'a> RoutedRequest<'a> {
 }
 
 /// The refusal of a request with a missing or invalid parameter.
-pub(super) fn malformed(reason: impl Into<String>) -> Refusal {
+pub(super) fn malformed(reason: impl ToMessage) -> Refusal {
     Refusal::new(RefusalKind::Malformed, reason)
 }
 

@@ -85,6 +85,6 @@ impl Nacos {
     fn refuse_ai_request(&self, request: &RoutedRequest<'_>) -> HttpResponse {
         let refusal = Refusal::new(RefusalKind::NotFound, UNSUPPORTED_AI);
         self.shared.auth.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
-        request.respond(HttpError(StatusCode::NOT_IMPLEMENTED, refusal.message).into())
+        request.respond(HttpError(StatusCode::NOT_IMPLEMENTED, refusal.message.into()).into())
     }
 }

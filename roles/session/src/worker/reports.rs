@@ -13,7 +13,7 @@ impl CoreIo {
         for report in self.handler.engine.output.reports.drain(..) {
             match report {
                 DataReport::JournalDegraded(reason) => {
-                    tracing::error!(target: "rollcall::driver", core, reason, "journal degraded; pushes continue without it")
+                    tracing::error!(target: "rollcall::driver", core, reason = reason.as_str(), "journal degraded; pushes continue without it")
                 }
                 DataReport::JournalRecovered => {
                     tracing::info!(target: "rollcall::driver", core, "journal recovered")

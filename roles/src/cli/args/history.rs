@@ -4,6 +4,7 @@ use clap::Args;
 use rollcall_base::http::time::parse_time;
 use rollcall_cluster::history::AddressFilter;
 use rollcall_core::limits;
+use rollcall_protocol::message::Message;
 
 use super::{ScopeArgs, SessionArgs};
 
@@ -40,11 +41,11 @@ pub struct HistoryArgs {
     pub node: SessionArgs,
 }
 
-fn address(text: &str) -> Result<String, String> {
+fn address(text: &str) -> Result<String, Message> {
     text.parse::<AddressFilter>().map(|_| text.to_owned())
 }
 
 /// The node turns an age into a time, because its clock made the entries.
-fn time(text: &str) -> Result<String, &'static str> {
+fn time(text: &str) -> Result<String, Message> {
     parse_time(text, 0).map(|_| text.to_owned())
 }

@@ -80,7 +80,7 @@ fn records(items: Vec<Value>) -> Result<Vec<ConfigRecord>, String> {
     let records = items.into_iter().zip(1_usize..).map(|(item, number)| {
         let record = serde_json::from_value::<ConfigRecord>(item);
         let record = record.map_err(|error| record::without_value(&error));
-        let record = record.and_then(|record| record.to_entry(0).map(|_| record));
+        let record = record.and_then(|record| Ok(record.to_entry(0).map(|_| record)?));
         record.map_err(|why| format!("config entry number {number}: {why}"))
     });
     records.collect()

@@ -18,7 +18,11 @@ fn parse(entry: &str, namespace: &str, group: &str) -> Result<ConfigKey, String>
     let key = match entry.split('/').collect::<Vec<_>>()[..] {
         [data_id] => record::key(namespace, group, data_id),
         [namespace, group, data_id] => record::key(namespace, group, data_id),
-        _ => Err("expected DATA_ID or NAMESPACE/GROUP/DATA_ID".to_owned()),
+        _ => {
+            return Err(format!(
+                "invalid --entry {entry:?}: expected DATA_ID or NAMESPACE/GROUP/DATA_ID"
+            ));
+        }
     };
     key.map_err(|why| format!("invalid --entry {entry:?}: {why}"))
 }

@@ -3,8 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use rollcall_admin::config_store::diff::{Hunk, hunks};
-use rollcall_admin::config_store::gray::NO_SUCH_GRAY;
-use rollcall_admin::config_store::{NO_SUCH_ENTRY, record};
+use rollcall_admin::config_store::record;
 use rollcall_base::admin_api::config_store::{
     ApprovalSummary, EntryDescription, EntryRollback, VersionContents, VersionPage, VersionRow,
 };
@@ -240,9 +239,7 @@ fn fetch_current(
     let mut route = "/api/config".to_owned();
     route.extend((!gray.is_empty()).then(|| format!("?gray={}", escaped(gray))));
     let state = match request(client, "GET", &route, key, "") {
-        Err(StatusError::Refused(why))
-            if why.starts_with(NO_SUCH_ENTRY) || why.starts_with(NO_SUCH_GRAY) =>
-        {
+        Err(StatusError::Missing(why)) => {
             warn(&why);
             None
         }

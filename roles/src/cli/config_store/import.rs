@@ -93,13 +93,13 @@ fn read(client: &CommandClient, args: &ImportArgs) -> Result<(Export, bool), Err
     let mut reserve = |_| true;
     let mut reader = BundleReader::new(target, &mut reserve);
     for path in &args.files {
-        let unusable = |why| Error::input(format!("cannot import {}: {why}", path.display()));
+        let unusable = |why: &str| Error::input(format!("cannot import {}: {why}", path.display()));
         if args.prune && path.is_file() {
-            return Err(unusable("--prune takes only folders".to_owned()));
+            return Err(unusable("--prune takes only folders"));
         }
-        reader.add_path(path).map_err(unusable)?;
+        reader.add_path(path).map_err(|why| unusable(&why))?;
         if args.prune && reader.has_empty_part() {
-            return Err(unusable("it has no entry, so nothing was imported or deleted".to_owned()));
+            return Err(unusable("it has no entry, so nothing was imported or deleted"));
         }
     }
     let is_single_export = reader.has_zip_file() && args.files.len() == 1 && group.is_none();
@@ -116,8 +116,9 @@ fn read(client: &CommandClient, args: &ImportArgs) -> Result<(Export, bool), Err
         return Ok((bundle, is_single_export));
     };
     bundle.warnings.iter().for_each(|warning| warn(warning));
-    bundle.invalid.push(refusal.to_owned());
-    Err(Error::Input(bundle.invalid))
+    Err(Error::Input(
+        bundle.invalid.into_iter().map(String::from).chain([refusal.to_owned()]).collect(),
+    ))
 }
 
 /// Creates the missing namespaces, and returns a line for each.
@@ -178,7 +179,7 @@ fn obstacles(records: &[ConfigRecord], plan: &ImportReport) -> Vec<String> {
         });
     let mut lines: Vec<_> = conflicts.collect();
     if !lines.is_empty() {
-        lines.extend(plan.uncompared_note());
+        lines.extend(plan.uncompared_note().map(String::from));
         let advice = "nothing was imported; use --on-conflict skip or --on-conflict overwrite";
         lines.push(advice.to_owned());
     } else if let Some(why) = plan.lack_of_room() {

@@ -69,7 +69,7 @@ impl ScopedName {
         if near.iter().any(|(rank, _)| rank[0] == Likeness::Equal) {
             near.retain(|(rank, _)| rank[0] == Likeness::Equal);
         }
-        hint(near)
+        hint(near).into()
     }
 
     pub(super) fn likeness(&self, other: &Self) -> [Likeness; 3] {

@@ -140,15 +140,19 @@ fn imports_copies_and_exports_need_the_permissions_of_the_commands() {
     }
 
     let files: Files<'_> = &[("secret", b"mine")];
-    assert_page(&shop.submits(IMPORT, "group=G", files), 403, "--write-config");
+    assert_page(&shop.submits(IMPORT, "group=G", files), 403, "the permission to write");
     let diffs = [admin, shop].map(|it| it.previews(IMPORT, "group=G&namespace=dev", files));
     assert_eq!(
         diffs.map(|it| (it.status, it.body.contains("hunter2"))),
         [(200, true), (200, false)]
     );
     for (fields, status, text) in [
-        ("entry=dev/G/shop&entry=dev/G/secret&namespace=dev&group=H", 403, "--read-config"),
-        ("entry=dev/G/shop&namespace=prod", 403, "--write-config"),
+        (
+            "entry=dev/G/shop&entry=dev/G/secret&namespace=dev&group=H",
+            403,
+            "the permission to read",
+        ),
+        ("entry=dev/G/shop&namespace=prod", 403, "the permission to write"),
         ("entry=dev/H/shop&namespace=dev", 404, "no config entry"),
         ("entry=dev/G/shop&namespace=", 400, "namespace is missing"),
         ("entry=shop&namespace=dev", 400, "select the entries"),

@@ -5,6 +5,8 @@
 use std::sync::Arc;
 
 use md5::{Digest, Md5};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 use super::foreign::OTHER_DATABASE_ADVICE;
 
@@ -72,15 +74,16 @@ impl BackslashCheck {
     }
 
     /// Whether the content may have lost a backslash. It is an error if the MD5 proves that.
-    pub(super) fn may_have_lost_one(self) -> Result<bool, String> {
+    pub(super) fn may_have_lost_one(self) -> Result<bool, Message> {
         let Some((content, plain)) = self.content else {
             return Ok(false);
         };
         let is_unusual = plain.has_unusual_escape;
         match self.md5 {
-            Some(md5) if plain.has_md5(content.as_bytes(), md5) => Err(format!(
-                "the row's md5 shows that its backslashes are part of the content, but MySQL reads \
-                 them as escapes; double them, or {OTHER_DATABASE_ADVICE}"
+            Some(md5) if plain.has_md5(content.as_bytes(), md5) => Err(message!(
+                "dump_literal_backslashes",
+                "the row's md5 shows that its backslashes are part of the content, but MySQL reads them as escapes; double them, or {advice}",
+                advice = OTHER_DATABASE_ADVICE
             )),
             Some(md5) => Ok(is_unusual && digest(Md5::new_with_prefix(&*content)) != md5),
             None => Ok(is_unusual),

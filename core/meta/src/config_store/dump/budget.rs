@@ -1,6 +1,8 @@
 //! Bounds the memory and the work that a script takes.
 
 use crate::limits;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 /// The memory of a value or of a part of an expression, apart from its text.
 pub(super) const VALUE_OVERHEAD_BYTES: usize = 96;
@@ -21,13 +23,16 @@ impl WorkBudget {
         Self { steps_left: steps.min(limits::DUMP_STEPS_MAX), is_abandoned: Box::new(is_abandoned) }
     }
 
-    fn spend(&mut self, steps: usize) -> Result<(), &'static str> {
+    fn spend(&mut self, steps: usize) -> Result<(), Message> {
         if (self.is_abandoned)() {
-            return Err("the request has ended");
+            return Err(message!("dump_request_ended", "the request has ended"));
         }
         let left = self.steps_left.checked_sub(steps);
         self.steps_left = left.unwrap_or_default();
-        left.map(drop).ok_or("the SQL takes too much work; run it in MySQL and import a dump")
+        left.map(drop).ok_or(message!(
+            "dump_too_much_work",
+            "the SQL takes too much work; run it in MySQL and import a dump"
+        ))
     }
 }
 
@@ -52,7 +57,7 @@ impl<'a> DumpBudget<'a> {
     }
 
     /// Accounts for memory that outlives the statement.
-    pub(super) fn keep(&mut self, bytes: usize) -> Result<(), String> {
+    pub(super) fn keep(&mut self, bytes: usize) -> Result<(), Message> {
         self.kept_bytes += bytes;
         self.check()
     }
@@ -62,25 +67,32 @@ impl<'a> DumpBudget<'a> {
     }
 
     /// Accounts for a temporary value, which exists twice while it is built.
-    pub(super) fn add_value(&mut self, bytes: usize) -> Result<(), String> {
+    pub(super) fn add_value(&mut self, bytes: usize) -> Result<(), Message> {
         check_length(bytes)?;
         self.temporary_bytes += VALUE_OVERHEAD_BYTES + 2 * bytes;
         self.check()
     }
 
     /// Accounts for an operation on a text of this size.
-    pub(super) fn work(&mut self, bytes: usize) -> Result<(), String> {
-        Ok(self.work.spend(1 + bytes / STEP_BYTES)?)
+    pub(super) fn work(&mut self, bytes: usize) -> Result<(), Message> {
+        self.work.spend(1 + bytes / STEP_BYTES)
     }
 
-    fn check(&mut self) -> Result<(), String> {
+    fn check(&mut self) -> Result<(), Message> {
         let (used, limit) = (self.kept_bytes + self.temporary_bytes, limits::DUMP_MEMORY_BYTES_MAX);
         if used > limit {
-            return Err(format!("the rows take too much memory: limit is {limit} bytes"));
+            return Err(message!(
+                "dump_rows_too_large",
+                "the rows take too much memory: limit is {limit} bytes",
+                limit
+            ));
         }
         if used > self.reserved_bytes {
             if !(self.reserve)(used - self.reserved_bytes) {
-                return Err("there is not enough memory to read it".into());
+                return Err(message!(
+                    "file_memory_to_read",
+                    "there is not enough memory to read it"
+                ));
             }
             self.reserved_bytes = used;
         }
@@ -88,9 +100,13 @@ impl<'a> DumpBudget<'a> {
     }
 }
 
-pub(super) fn check_length(bytes: usize) -> Result<(), String> {
+pub(super) fn check_length(bytes: usize) -> Result<(), Message> {
     match limits::DUMP_VALUE_BYTES_MAX {
-        limit if bytes > limit => Err(format!("a value is too long: limit is {limit} bytes")),
+        limit if bytes > limit => Err(message!(
+            "dump_value_too_long",
+            "a value is too long: limit is {limit} bytes",
+            limit
+        )),
         _ => Ok(()),
     }
 }
@@ -102,7 +118,7 @@ mod tests {
 
     fn failure(work: &mut WorkBudget) -> Option<String> {
         let script = format!("SET @a='{}'; SET @b=REPLACE(@a,'y','z');", "x".repeat(16_000));
-        read_within(&mut script.as_bytes(), &mut |_| true, work).err().map(|it| it.why)
+        read_within(&mut script.as_bytes(), &mut |_| true, work).err().map(|it| it.why.into())
     }
 
     #[test]

@@ -7,6 +7,8 @@ use super::foreign::OTHER_DATABASE_ADVICE;
 use super::lexer::Lexer;
 use super::table::{SqlRow, SqlTable, text_bytes};
 use super::variables::SqlVariables;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 /// What happens to a row whose key exists.
 pub(super) enum OnDuplicate {
@@ -31,7 +33,7 @@ pub(super) struct TableChange<'p, 'a> {
 }
 
 impl TableChange<'_, '_> {
-    pub(super) fn insert(&mut self, mut on_duplicate: OnDuplicate) -> Result<(), String> {
+    pub(super) fn insert(&mut self, mut on_duplicate: OnDuplicate) -> Result<(), Message> {
         let rows = self.new_rows()?;
         if self.lexer.accept("on")? {
             for word in ["duplicate", "key", "update"] {
@@ -53,7 +55,7 @@ impl TableChange<'_, '_> {
     }
 
     /// Returns whether any row has matched.
-    pub(super) fn update(&mut self) -> Result<bool, String> {
+    pub(super) fn update(&mut self) -> Result<bool, Message> {
         self.lexer.require("set")?;
         let assignments = self.assignments()?;
         let ids = self.matching_ids()?;
@@ -63,7 +65,7 @@ impl TableChange<'_, '_> {
         Ok(!ids.is_empty())
     }
 
-    pub(super) fn delete(&mut self) -> Result<(), String> {
+    pub(super) fn delete(&mut self) -> Result<(), Message> {
         for id in self.matching_ids()? {
             self.table.remove(id, &mut self.lexer.budget);
         }
@@ -71,7 +73,7 @@ impl TableChange<'_, '_> {
     }
 
     /// All rows are read first, because the rule for duplicates follows them.
-    fn new_rows(&mut self) -> Result<Vec<SqlRow>, String> {
+    fn new_rows(&mut self) -> Result<Vec<SqlRow>, Message> {
         if self.lexer.accept("set")? {
             let (line, assignments) = (self.lexer.line, self.assignments()?);
             return Ok(vec![self.new_row(line, &assignments)?]);
@@ -98,11 +100,18 @@ impl TableChange<'_, '_> {
                 count += 1;
             }
             if !self.lexer.is(")") {
-                return Err(self.lexer.expected("`,` or `)` after a value"));
+                return Err(self
+                    .lexer
+                    .expected(message!("dump_after_value", "`,` or `)` after a value")));
             }
             self.lexer.line = line;
             if !(count_min..=columns.len()).contains(&count) {
-                return Err(format!("the row has {count} values for {} columns", columns.len()));
+                return Err(message!(
+                    "dump_value_count",
+                    "the row has {count} values for {count_2} columns",
+                    count,
+                    count_2 = columns.len()
+                ));
             }
             self.check_backslashes(check, line)?;
             rows.push(self.new_row(line, &assignments)?);
@@ -116,7 +125,7 @@ impl TableChange<'_, '_> {
         &mut self,
         position: Option<usize>,
         check: &mut BackslashCheck,
-    ) -> Result<Expression, String> {
+    ) -> Result<Expression, Message> {
         let value = Expression::parse(self.lexer)?;
         let plain = self.lexer.plain_reading.take();
         // The string may have ended with a backslash, and run into the next one.
@@ -124,8 +133,10 @@ impl TableChange<'_, '_> {
             && !self.lexer.is_at_end()
             && !self.lexer.is(", ) where on limit order collate")
         {
-            return Err(format!(
-                "a string with backslashes runs into other text; check its quotes, or {OTHER_DATABASE_ADVICE}"
+            return Err(message!(
+                "dump_backslash_string",
+                "a string with backslashes runs into other text; check its quotes, or {advice}",
+                advice = OTHER_DATABASE_ADVICE
             ));
         }
         if let (Some(position), Expression::Literal(Some(text))) = (position, &value) {
@@ -134,7 +145,7 @@ impl TableChange<'_, '_> {
         Ok(value)
     }
 
-    fn check_backslashes(&mut self, check: BackslashCheck, line: usize) -> Result<(), String> {
+    fn check_backslashes(&mut self, check: BackslashCheck, line: usize) -> Result<(), Message> {
         if check.may_have_lost_one()? {
             self.lost_backslash_line.get_or_insert(line);
         }
@@ -142,7 +153,7 @@ impl TableChange<'_, '_> {
     }
 
     /// The position of the column for each value of a row, and how many values a row has at least.
-    fn column_list(&mut self) -> Result<(Vec<usize>, usize), String> {
+    fn column_list(&mut self) -> Result<(Vec<usize>, usize), Message> {
         let SqlTable { schema, columns, is_created, .. } = &*self.table;
         if !self.lexer.accept("(")? {
             let count_min = if *is_created { columns.len() } else { schema.columns_min };
@@ -152,7 +163,7 @@ impl TableChange<'_, '_> {
         while positions.is_empty() || self.lexer.accept(",")? {
             let position = self.table.position(&self.lexer.name()?)?;
             if positions.contains(&position) {
-                return Err("it names a column twice".into());
+                return Err(message!("dump_column_twice", "it names a column twice"));
             }
             positions.push(position);
         }
@@ -161,7 +172,7 @@ impl TableChange<'_, '_> {
         Ok((positions, count))
     }
 
-    fn new_row(&mut self, line: usize, assignments: &[FieldAssignment]) -> Result<SqlRow, String> {
+    fn new_row(&mut self, line: usize, assignments: &[FieldAssignment]) -> Result<SqlRow, Message> {
         let mut row = SqlRow { line, ..self.table.defaults.clone() };
         self.assign(&mut row, assignments, None)?;
         self.lexer.budget.work(text_bytes(&row.values))?;
@@ -169,7 +180,7 @@ impl TableChange<'_, '_> {
     }
 
     /// Returns how many generated ids it leaves to the next row: one for a duplicate, or none.
-    fn insert_row(&mut self, mut row: SqlRow, on_duplicate: &OnDuplicate) -> Result<u64, String> {
+    fn insert_row(&mut self, mut row: SqlRow, on_duplicate: &OnDuplicate) -> Result<u64, Message> {
         let next_id = self.table.next_id;
         self.table.assign_id(&mut row)?;
         // Storing the row takes its id.
@@ -192,7 +203,7 @@ impl TableChange<'_, '_> {
         id: u64,
         assignments: &[FieldAssignment],
         inserted: Option<&SqlRow>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Message> {
         let Some(mut row) = self.table.remove(id, &mut self.lexer.budget) else {
             return Ok(());
         };
@@ -201,7 +212,7 @@ impl TableChange<'_, '_> {
     }
 
     /// Parses a list of `column = value`, and returns those for the kept columns.
-    fn assignments(&mut self) -> Result<Vec<FieldAssignment>, String> {
+    fn assignments(&mut self) -> Result<Vec<FieldAssignment>, Message> {
         let (line, mut assignments) = (self.lexer.line, Vec::new());
         let mut check = BackslashCheck::default();
         loop {
@@ -224,7 +235,7 @@ impl TableChange<'_, '_> {
         row: &mut SqlRow,
         assignments: &[FieldAssignment],
         inserted: Option<&SqlRow>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Message> {
         let (schema, temporary_bytes) = (self.table.schema, self.lexer.budget.temporary_bytes);
         let column = |row: &SqlRow, name: &str| Some(row.values[schema.field(name)?].clone());
         for FieldAssignment { field, value } in assignments {
@@ -238,9 +249,10 @@ impl TableChange<'_, '_> {
                 other => self.variables.resolve(other),
             };
             let Some(value) = value.compute(&resolve, &mut self.lexer.budget)? else {
-                return Err(format!(
-                    "cannot compute {}: only strings, CONCAT, REPLACE and variables from SET are supported",
-                    schema.fields[*field]
+                return Err(message!(
+                    "dump_cannot_compute",
+                    "cannot compute {field}: only strings, CONCAT, REPLACE and variables from SET are supported",
+                    field = schema.fields[*field]
                 ));
             };
             row.values[*field] = value;
@@ -249,7 +261,7 @@ impl TableChange<'_, '_> {
         Ok(())
     }
 
-    fn matching_ids(&mut self) -> Result<Vec<u64>, String> {
+    fn matching_ids(&mut self) -> Result<Vec<u64>, Message> {
         let (table, variables) = (&*self.table, self.variables);
         let condition = ConditionParser { lexer: self.lexer, table, variables }.parse()?;
         let mut ids = Vec::new();

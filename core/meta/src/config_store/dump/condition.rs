@@ -6,9 +6,13 @@ use super::lexer::Lexer;
 use super::schema::ID;
 use super::table::{SqlRow, SqlTable};
 use super::variables::SqlVariables;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
-const UNSUPPORTED: &str = "a condition can only compare id or an imported column with values of \
-                           its type, using =, IN, IS NULL, AND and OR";
+const UNSUPPORTED: Message = message!(
+    "dump_condition",
+    "a condition can only compare id or an imported column with values of its type, using =, IN, IS NULL, AND and OR"
+);
 
 pub(super) enum RowCondition {
     All(Vec<Self>),
@@ -30,7 +34,7 @@ impl RowCondition {
         row: &SqlRow,
         table: &SqlTable,
         budget: &mut DumpBudget<'_>,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Message> {
         budget.work(0)?;
         let (parts, decisive) = match self {
             Self::All(parts) => (parts, false),
@@ -53,7 +57,7 @@ impl RowCondition {
 
 impl ConditionParser<'_, '_> {
     /// Parses the rest of a statement.
-    pub(super) fn parse(&mut self) -> Result<RowCondition, String> {
+    pub(super) fn parse(&mut self) -> Result<RowCondition, Message> {
         let condition = match self.lexer.accept("where")? {
             true => self.alternatives(0)?,
             false => RowCondition::All(Vec::new()),
@@ -61,7 +65,7 @@ impl ConditionParser<'_, '_> {
         self.lexer.require_end().map(|()| condition)
     }
 
-    fn alternatives(&mut self, depth: usize) -> Result<RowCondition, String> {
+    fn alternatives(&mut self, depth: usize) -> Result<RowCondition, Message> {
         check_depth(depth)?;
         let mut any = Vec::new();
         while any.is_empty() || self.lexer.accept("or")? {
@@ -74,7 +78,7 @@ impl ConditionParser<'_, '_> {
         Ok(RowCondition::Any(any))
     }
 
-    fn comparison(&mut self, depth: usize) -> Result<RowCondition, String> {
+    fn comparison(&mut self, depth: usize) -> Result<RowCondition, Message> {
         self.lexer.budget.add_value(4 * size_of::<RowCondition>())?;
         if self.lexer.accept("(")? {
             let inner = self.alternatives(depth + 1)?;
@@ -88,7 +92,7 @@ impl ConditionParser<'_, '_> {
             return self.lexer.require("null").map(|()| RowCondition::IsNull(field));
         }
         if !self.lexer.accept("in")? {
-            return Err(UNSUPPORTED.into());
+            return Err(UNSUPPORTED);
         }
         self.lexer.require("(")?;
         let mut any = Vec::new();
@@ -98,10 +102,10 @@ impl ConditionParser<'_, '_> {
         self.lexer.require(")").map(|()| RowCondition::Any(any))
     }
 
-    fn equality(&mut self, field: usize) -> Result<RowCondition, String> {
+    fn equality(&mut self, field: usize) -> Result<RowCondition, Message> {
         // Beside a number, a hexadecimal literal is not text.
         if field == ID && (self.lexer.is("x") || self.lexer.text.starts_with(b"0x")) {
-            return Err(UNSUPPORTED.into());
+            return Err(UNSUPPORTED);
         }
         let expression = Expression::parse(self.lexer)?;
         let value = expression.compute(&|it| self.variables.resolve(it), &mut self.lexer.budget)?;
@@ -113,7 +117,7 @@ impl ConditionParser<'_, '_> {
         let text = match field {
             ID => text.parse::<u64>().map_err(|_| UNSUPPORTED)?.to_string(),
             // MySQL would convert the column to a number.
-            _ if self.variables.may_be_number(&expression) => return Err(UNSUPPORTED.into()),
+            _ if self.variables.may_be_number(&expression) => return Err(UNSUPPORTED),
             _ => self.table.comparable(&text).into_owned(),
         };
         Ok(RowCondition::Equals(field, text))

@@ -4,6 +4,8 @@ use super::expression::Expression;
 use super::lexer::Lexer;
 use super::table::SqlTable;
 use crate::limits;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 /// The words that begin an element other than a column.
 const CONSTRAINT_WORDS: &str = "primary unique key index constraint fulltext foreign check";
@@ -24,7 +26,7 @@ impl<'p, 'a> DefinitionParser<'p, 'a> {
         Self { lexer, table, ignores_case: None }
     }
 
-    pub(super) fn create(mut self) -> Result<(), String> {
+    pub(super) fn create(mut self) -> Result<(), Message> {
         self.table.columns.clear();
         self.lexer.require("(")?;
         loop {
@@ -46,7 +48,7 @@ impl<'p, 'a> DefinitionParser<'p, 'a> {
         self.lexer.require_end()
     }
 
-    pub(super) fn alter(mut self) -> Result<(), String> {
+    pub(super) fn alter(mut self) -> Result<(), Message> {
         let options = "disable enable auto_increment engine comment row_format default convert";
         loop {
             let has_column = self.lexer.accept("add modify")?;
@@ -65,7 +67,10 @@ impl<'p, 'a> DefinitionParser<'p, 'a> {
                     false => self.column()?,
                 }
             } else {
-                return Err("ALTER TABLE can only add or modify columns, keys and options".into());
+                return Err(message!(
+                    "dump_alter",
+                    "ALTER TABLE can only add or modify columns, keys and options"
+                ));
             }
             if !self.lexer.accept(",")? {
                 return self.lexer.require_end();
@@ -74,7 +79,7 @@ impl<'p, 'a> DefinitionParser<'p, 'a> {
     }
 
     /// Adds or modifies a column.
-    fn column(&mut self) -> Result<(), String> {
+    fn column(&mut self) -> Result<(), Message> {
         let name = self.lexer.name()?;
         let field = self.table.schema.field(&name);
         let is_in_key = field.is_some_and(|it| self.table.schema.unique.contains(&it));
@@ -85,9 +90,12 @@ impl<'p, 'a> DefinitionParser<'p, 'a> {
             if field.is_some() && self.lexer.accept("default")? {
                 let value =
                     Expression::parse(self.lexer)?.compute(&|_| None, &mut self.lexer.budget)?;
-                default = value.ok_or("the default of an imported column must be a string")?;
+                default = value.ok_or(message!(
+                    "dump_default_type",
+                    "the default of an imported column must be a string"
+                ))?;
             } else if field.is_some() && self.lexer.is("as") {
-                return Err("an imported column cannot be generated".into());
+                return Err(message!("dump_generated", "an imported column cannot be generated"));
             } else if !is_in_key && self.lexer.accept("collate")? {
                 self.lexer.skip_item()?;
             } else if self.lexer.accept("first")? {
@@ -103,23 +111,35 @@ impl<'p, 'a> DefinitionParser<'p, 'a> {
         if let Some(field) = field {
             let bytes = default.as_deref().map_or(0, str::len);
             if previous.is_none() && bytes > 0 && !self.table.rows().is_empty() {
-                return Err(format!("cannot add {name} with a default to existing rows"));
+                return Err(message!(
+                    "dump_add_default",
+                    "cannot add {name} with a default to existing rows",
+                    name
+                ));
             }
             self.lexer.budget.keep(bytes)?;
             self.table.defaults.values[field] = default;
         }
         if self.table.columns.len() >= limits::DUMP_COLUMNS_MAX {
-            return Err(format!("too many columns: limit is {}", limits::DUMP_COLUMNS_MAX));
+            return Err(message!(
+                "dump_column_limit",
+                "too many columns: limit is {limit}",
+                limit = limits::DUMP_COLUMNS_MAX
+            ));
         }
         self.table.columns.insert(position, name);
         Ok(())
     }
 
-    fn options(&mut self) -> Result<(), String> {
+    fn options(&mut self) -> Result<(), Message> {
         while !self.lexer.is_at_end() && !self.lexer.is(",") {
             if self.lexer.accept("auto_increment")? {
                 self.lexer.accept("=")?;
-                let id: u64 = self.lexer.name()?.parse().map_err(|_| "expected a number")?;
+                let id: u64 = self
+                    .lexer
+                    .name()?
+                    .parse()
+                    .map_err(|_| message!("dump_number", "expected a number"))?;
                 let last = self.table.rows().last_key_value().map_or(0, |(id, _)| *id);
                 self.table.next_id = id.max(last.saturating_add(1));
             } else {
@@ -129,7 +149,7 @@ impl<'p, 'a> DefinitionParser<'p, 'a> {
         Ok(())
     }
 
-    fn skip_item(&mut self) -> Result<(), String> {
+    fn skip_item(&mut self) -> Result<(), Message> {
         if self.lexer.is(STATEMENT_WORDS) {
             return self.lexer.require_end();
         }

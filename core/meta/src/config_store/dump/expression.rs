@@ -1,6 +1,8 @@
 //! Parses and computes values. One that cannot be computed is an error only if it is imported.
 
 use data_encoding::HEXLOWER_PERMISSIVE;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 use super::SqlValue;
 use super::budget::DumpBudget;
@@ -24,11 +26,11 @@ pub(super) enum Expression {
 pub(super) type Resolver<'a> = &'a dyn Fn(&Expression) -> Option<SqlValue>;
 
 impl Expression {
-    pub(super) fn parse(lexer: &mut Lexer<'_>) -> Result<Self, String> {
+    pub(super) fn parse(lexer: &mut Lexer<'_>) -> Result<Self, Message> {
         Self::parse_nested(lexer, 0)
     }
 
-    fn parse_nested(lexer: &mut Lexer<'_>, depth: usize) -> Result<Self, String> {
+    fn parse_nested(lexer: &mut Lexer<'_>, depth: usize) -> Result<Self, Message> {
         check_depth(depth)?;
         let is_signed = lexer.accept_all("+ -")?;
         let mut value = Self::parse_operand(lexer, depth)?;
@@ -39,7 +41,7 @@ impl Expression {
         Ok(if is_signed { Self::Unsupported } else { value })
     }
 
-    fn parse_operand(lexer: &mut Lexer<'_>, depth: usize) -> Result<Self, String> {
+    fn parse_operand(lexer: &mut Lexer<'_>, depth: usize) -> Result<Self, Message> {
         lexer.budget.add_value(lexer.text.len())?;
         match lexer.token {
             SqlToken::Text => Self::parse_text(lexer),
@@ -50,19 +52,20 @@ impl Expression {
             }
             SqlToken::Symbol(b'@') => variable_name(lexer).map(Self::Variable),
             SqlToken::Symbol(b'(') => lexer.skip_item().map(|()| Self::Unsupported),
-            _ => Err(lexer.expected("a value")),
+            _ => Err(lexer.expected(message!("dump_a_value", "a value"))),
         }
     }
 
     /// Adjacent strings are one value.
-    fn parse_text(lexer: &mut Lexer<'_>) -> Result<Self, String> {
+    fn parse_text(lexer: &mut Lexer<'_>) -> Result<Self, Message> {
         let mut text = String::new();
         while lexer.token == SqlToken::Text {
             let part = utf8(&lexer.text)?;
             if lexer.mode.has_other_charset && !part.is_ascii() {
-                return Err("the script selects a character set other than UTF-8; \
-                            dump the database with --default-character-set=utf8mb4"
-                    .into());
+                return Err(message!(
+                    "dump_character_set",
+                    "the script selects a character set other than UTF-8; dump the database with --default-character-set=utf8mb4"
+                ));
             }
             if !text.is_empty() {
                 lexer.budget.add_value(part.len())?;
@@ -73,7 +76,7 @@ impl Expression {
         Ok(Self::Literal(Some(text.into())))
     }
 
-    fn parse_word(lexer: &mut Lexer<'_>, depth: usize) -> Result<Self, String> {
+    fn parse_word(lexer: &mut Lexer<'_>, depth: usize) -> Result<Self, Message> {
         if let Some(digits) = lexer.text.strip_prefix(b"0x") {
             let value = from_hex(digits)?;
             return lexer.advance().map(|()| Self::Literal(value));
@@ -109,7 +112,7 @@ impl Expression {
         &self,
         resolve: Resolver<'_>,
         budget: &mut DumpBudget<'_>,
-    ) -> Result<Option<SqlValue>, String> {
+    ) -> Result<Option<SqlValue>, Message> {
         budget.work(0)?;
         let (name, arguments) = match self {
             Self::Literal(value) => return Ok(Some(value.clone())),
@@ -142,7 +145,7 @@ impl Expression {
 }
 
 /// Consumes the name of a variable, and returns it as `@name` or `@@name`.
-pub(super) fn variable_name(lexer: &mut Lexer<'_>) -> Result<String, String> {
+pub(super) fn variable_name(lexer: &mut Lexer<'_>) -> Result<String, Message> {
     if lexer.accept("@")? && !lexer.accept("@")? {
         return Ok(format!("@{}", lexer.name()?));
     }
@@ -151,20 +154,27 @@ pub(super) fn variable_name(lexer: &mut Lexer<'_>) -> Result<String, String> {
     Ok(format!("@@{scope}{}", lexer.name()?))
 }
 
-pub(super) fn check_depth(depth: usize) -> Result<(), String> {
+pub(super) fn check_depth(depth: usize) -> Result<(), Message> {
     match limits::DUMP_NESTING_MAX {
-        limit if depth > limit => Err(format!("an expression is too deep: limit is {limit}")),
+        limit if depth > limit => {
+            Err(message!("dump_depth", "an expression is too deep: limit is {limit}", limit))
+        }
         _ => Ok(()),
     }
 }
 
-fn from_hex(digits: &[u8]) -> Result<SqlValue, String> {
+fn from_hex(digits: &[u8]) -> Result<SqlValue, Message> {
     let even = [&b"0"[..digits.len() % 2], digits].concat();
-    let bytes = HEXLOWER_PERMISSIVE.decode(&even).map_err(|_| "expected hexadecimal digits")?;
+    let bytes = HEXLOWER_PERMISSIVE
+        .decode(&even)
+        .map_err(|_| message!("dump_hexadecimal", "expected hexadecimal digits"))?;
     Ok(Some(utf8(&bytes)?.into()))
 }
 
-fn utf8(bytes: &[u8]) -> Result<&str, &'static str> {
-    let why = "a value is not UTF-8; convert the file, for example with `iconv -f GBK -t UTF-8`";
+fn utf8(bytes: &[u8]) -> Result<&str, Message> {
+    let why = message!(
+        "dump_value_not_utf8",
+        "a value is not UTF-8; convert the file, for example with `iconv -f GBK -t UTF-8`"
+    );
     str::from_utf8(bytes).map_err(|_| why)
 }

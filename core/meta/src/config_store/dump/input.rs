@@ -3,6 +3,8 @@
 use std::io::Read;
 
 use encoding_rs::{Decoder, DecoderResult, UTF_16BE, UTF_16LE};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 const CHUNK_BYTES: usize = 16 << 10;
 /// How far the lexer may look ahead: enough to recognize a line by its beginning.
@@ -36,7 +38,7 @@ impl<'a> ScriptInput<'a> {
     }
 
     /// The next bytes: at least [`LOOKAHEAD_BYTES`], unless the script ends before.
-    pub(super) fn peek(&mut self) -> Result<&[u8], String> {
+    pub(super) fn peek(&mut self) -> Result<&[u8], Message> {
         if self.buffer.len() - self.position < LOOKAHEAD_BYTES && !self.is_exhausted {
             self.refill()?;
         }
@@ -51,18 +53,18 @@ impl<'a> ScriptInput<'a> {
         bytes
     }
 
-    pub(super) fn skip_while(&mut self, is_skipped: fn(u8) -> bool) -> Result<(), String> {
+    pub(super) fn skip_while(&mut self, is_skipped: fn(u8) -> bool) -> Result<(), Message> {
         while let count @ 1.. = self.peek()?.iter().take_while(|it| is_skipped(**it)).count() {
             self.consume(count);
         }
         Ok(())
     }
 
-    fn refill(&mut self) -> Result<(), String> {
+    fn refill(&mut self) -> Result<(), Message> {
         self.buffer.drain(..std::mem::take(&mut self.position));
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
         let read = self.source.take(CHUNK_BYTES as u64).read_to_end(&mut chunk);
-        self.is_exhausted = read.map_err(|error| error.to_string())? < CHUNK_BYTES;
+        self.is_exhausted = read.map_err(Message::verbatim)? < CHUNK_BYTES;
         if !std::mem::replace(&mut self.is_started, true) {
             self.utf16 = match *chunk {
                 [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => Some(UTF_16LE.new_decoder()),
@@ -76,7 +78,10 @@ impl<'a> ScriptInput<'a> {
             let (result, _) =
                 decoder.decode_to_string_without_replacement(&chunk, &mut text, self.is_exhausted);
             if result != DecoderResult::InputEmpty {
-                return Err("the text after this point is damaged UTF-16".to_owned());
+                return Err(message!(
+                    "dump_damaged_utf16",
+                    "the text after this point is damaged UTF-16"
+                ));
             }
             chunk = text.into_bytes();
         }

@@ -5,6 +5,8 @@ use super::budget::{DumpBudget, check_length};
 use super::completeness::OpenMarkers;
 use super::foreign::{self, OTHER_DATABASE_ADVICE};
 use super::input::ScriptInput;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 
 /// Longer than any name in MySQL.
 const NAME_BYTES_MAX: usize = 256;
@@ -98,7 +100,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// Consumes the current token if it is one of these.
-    pub(super) fn accept(&mut self, options: &str) -> Result<bool, String> {
+    pub(super) fn accept(&mut self, options: &str) -> Result<bool, Message> {
         match self.is(options) {
             true => self.advance().map(|()| true),
             false => Ok(false),
@@ -106,56 +108,78 @@ impl<'a> Lexer<'a> {
     }
 
     /// Consumes any number of these tokens, and returns whether there was one.
-    pub(super) fn accept_all(&mut self, options: &str) -> Result<bool, String> {
+    pub(super) fn accept_all(&mut self, options: &str) -> Result<bool, Message> {
         let has_any = self.is(options);
         while self.accept(options)? {}
         Ok(has_any)
     }
 
-    pub(super) fn require(&mut self, token: &str) -> Result<(), String> {
+    pub(super) fn require(&mut self, token: &str) -> Result<(), Message> {
         match self.accept(token)? {
             true => Ok(()),
-            false => Err(self.expected(&format!("`{}`", token.to_ascii_uppercase()))),
+            false => Err(self.expected(format!("`{}`", token.to_ascii_uppercase()))),
         }
     }
 
-    pub(super) fn require_end(&self) -> Result<(), String> {
-        if self.is_at_end() { Ok(()) } else { Err(self.expected("the end of the statement")) }
+    pub(super) fn require_end(&self) -> Result<(), Message> {
+        if self.is_at_end() {
+            Ok(())
+        } else {
+            Err(self.expected(message!("dump_statement_end", "the end of the statement")))
+        }
     }
 
-    pub(super) fn expected(&self, what: &str) -> String {
+    pub(super) fn expected(&self, what: impl ToMessage) -> Message {
         match self.token {
-            SqlToken::EndOfFile => format!("expected {what}, but the file ends"),
-            SqlToken::Word if !self.text.is_ascii() => {
-                format!("expected {what}, but found a letter, space or quote that is not ASCII")
+            SqlToken::EndOfFile => {
+                message!("dump_expected_at_end", "expected {what}, but the file ends", what)
             }
-            SqlToken::Symbol(..b' ') => format!("expected {what}, but found a control character"),
-            _ => format!("expected {what}"),
+            SqlToken::Word if !self.text.is_ascii() => {
+                message!(
+                    "dump_expected_ascii",
+                    "expected {what}, but found a letter, space or quote that is not ASCII",
+                    what
+                )
+            }
+            SqlToken::Symbol(..b' ') => message!(
+                "dump_expected_printable",
+                "expected {what}, but found a control character",
+                what
+            ),
+            _ => message!("dump_expected", "expected {what}", what),
         }
     }
 
     /// Consumes a name.
-    pub(super) fn name(&mut self) -> Result<String, String> {
+    pub(super) fn name(&mut self) -> Result<String, Message> {
         if self.token == SqlToken::Text {
-            return Err(format!("expected a name, not a string; {OTHER_DATABASE_ADVICE}"));
+            return Err(message!(
+                "dump_string_as_name",
+                "expected a name, not a string; {advice}",
+                advice = OTHER_DATABASE_ADVICE
+            ));
         }
         if !matches!(self.token, SqlToken::Word | SqlToken::Name)
             || self.text.len() > NAME_BYTES_MAX
         {
-            return Err(self.expected("a name"));
+            return Err(self.expected(message!("dump_a_name", "a name")));
         }
         let name = String::from_utf8_lossy(&self.text).into_owned();
         self.advance().map(|()| name)
     }
 
     /// Consumes one token, or a pair of parentheses with its content.
-    pub(super) fn skip_item(&mut self) -> Result<(), String> {
+    pub(super) fn skip_item(&mut self) -> Result<(), Message> {
         let mut depth = 0_usize;
         loop {
             match self.token {
                 SqlToken::Symbol(b'(') => depth += 1,
                 SqlToken::Symbol(b':') if depth > 0 => self.has_skipped_assignment = true,
-                SqlToken::Symbol(b')') => depth = depth.checked_sub(1).ok_or("unexpected `)`")?,
+                SqlToken::Symbol(b')') => {
+                    depth = depth
+                        .checked_sub(1)
+                        .ok_or(message!("dump_parenthesis", "unexpected `)`"))?
+                }
                 SqlToken::Delimiter | SqlToken::EndOfFile => return Err(self.expected("`)`")),
                 _ => {}
             }
@@ -167,7 +191,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// Consumes the rest of an element of a list.
-    pub(super) fn skip_element(&mut self) -> Result<(), String> {
+    pub(super) fn skip_element(&mut self) -> Result<(), Message> {
         while !self.is_at_end() && !self.is(", )") {
             self.skip_item()?;
         }
@@ -175,7 +199,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// Reads the argument of the client's commands `USE` and `DELIMITER`, which need no delimiter.
-    pub(super) fn command_argument(&mut self, stop: &[u8]) -> Result<Vec<u8>, String> {
+    pub(super) fn command_argument(&mut self, stop: &[u8]) -> Result<Vec<u8>, Message> {
         self.input.skip_while(|it| it.is_ascii_whitespace())?;
         self.text.clear();
         if let [quote @ (b'`' | b'\'' | b'"'), ..] = *self.input.peek()? {
@@ -188,20 +212,24 @@ impl<'a> Lexer<'a> {
         self.token = SqlToken::Delimiter;
         match self.text.len() {
             1..=NAME_BYTES_MAX => Ok(self.text.clone()),
-            _ => Err("the command has no valid argument".into()),
+            _ => Err(message!("dump_command_argument", "the command has no valid argument")),
         }
     }
 
-    pub(super) fn change_delimiter(&mut self) -> Result<(), String> {
+    pub(super) fn change_delimiter(&mut self) -> Result<(), Message> {
         self.delimiter = self.command_argument(b"")?;
         if self.delimiter.len() > DELIMITER_BYTES_MAX {
-            return Err(format!("the delimiter is too long: limit is {DELIMITER_BYTES_MAX} bytes"));
+            return Err(message!(
+                "dump_delimiter",
+                "the delimiter is too long: limit is {limit} bytes",
+                limit = DELIMITER_BYTES_MAX
+            ));
         }
         Ok(())
     }
 
     /// Reads the next token.
-    pub(super) fn advance(&mut self) -> Result<(), String> {
+    pub(super) fn advance(&mut self) -> Result<(), Message> {
         self.skip_blanks()?;
         self.text.clear();
         let next = self.input.peek()?;
@@ -219,7 +247,10 @@ impl<'a> Lexer<'a> {
                 if is_name { SqlToken::Name } else { SqlToken::Text }
             }
             [b'\\', ..] => {
-                return Err("a backslash is outside a string; check the quotes before it".into());
+                return Err(message!(
+                    "dump_stray_backslash",
+                    "a backslash is outside a string; check the quotes before it"
+                ));
             }
             [byte, ..] if is_in_word(byte) => self.read_word().map(|()| SqlToken::Word)?,
             [byte, ..] => self.copy(1).map(|()| SqlToken::Symbol(byte))?,
@@ -230,7 +261,7 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    fn skip_blanks(&mut self) -> Result<(), String> {
+    fn skip_blanks(&mut self) -> Result<(), Message> {
         let is_first = self.token == SqlToken::Delimiter;
         let is_in_line = |byte| byte != b'\n' && byte != b'\r';
         loop {
@@ -262,7 +293,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// Looks at the beginning of a statement, or of a comment between statements.
-    fn observe_line(&mut self) -> Result<(), String> {
+    fn observe_line(&mut self) -> Result<(), Message> {
         let next = self.input.peek()?;
         if next.first().is_none_or(u8::is_ascii_whitespace) {
             return Ok(());
@@ -270,10 +301,10 @@ impl<'a> Lexer<'a> {
         self.markers.observe(next, self.line);
         let refusal = foreign::refusal(next);
         self.is_dump |= refusal.is_some() || self.markers.first_line().is_some();
-        refusal.map_or(Ok(()), |why| Err(why.into()))
+        refusal.map_or(Ok(()), Err)
     }
 
-    fn open_comment(&mut self) -> Result<(), String> {
+    fn open_comment(&mut self) -> Result<(), Message> {
         self.input.consume(2);
         let next = self.input.peek()?;
         // mariadb-dump addresses its client with a version that no server has.
@@ -287,7 +318,10 @@ impl<'a> Lexer<'a> {
         }
         while !self.input.peek()?.starts_with(b"*/") {
             if self.input.peek()?.is_empty() {
-                return Err("the comment that begins here does not end".into());
+                return Err(message!(
+                    "dump_open_comment",
+                    "the comment that begins here does not end"
+                ));
             }
             self.input.consume(1);
         }
@@ -295,7 +329,7 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    fn read_word(&mut self) -> Result<(), String> {
+    fn read_word(&mut self) -> Result<(), Message> {
         loop {
             let next = self.input.peek()?;
             if !next.first().is_some_and(|it| is_in_word(*it)) || next.starts_with(&self.delimiter)
@@ -308,14 +342,19 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    fn read_quoted(&mut self, quote: u8, has_escapes: bool) -> Result<(), String> {
+    fn read_quoted(&mut self, quote: u8, has_escapes: bool) -> Result<(), Message> {
         let has_cr_lines = self.input.line_break == b'\r';
         self.input.consume(1);
         self.plain_reading = None;
         loop {
             let next = self.input.peek()?;
             let (count, byte) = match *next {
-                [] => return Err("the quote that opens here is not closed".into()),
+                [] => {
+                    return Err(message!(
+                        "dump_open_quote",
+                        "the quote that opens here is not closed"
+                    ));
+                }
                 [first, second, ..] if first == quote && second == quote => (2, quote),
                 [first, ..] if first == quote => break,
                 // The client reads lines, so a checkout on Windows stores the same text.
@@ -349,19 +388,22 @@ impl<'a> Lexer<'a> {
 
     /// After a stray quote in a skipped statement, the next statements would pass for a string.
     /// That string spans lines, and ends where the text of a real one begins.
-    fn check_closing_quote(&mut self) -> Result<(), String> {
+    fn check_closing_quote(&mut self) -> Result<(), Message> {
         if !self.is_skimming || self.input.line == self.line {
             return Ok(());
         }
         let next = self.input.peek()?;
         if next.first().is_some_and(|it| is_in_word(*it)) && !next.starts_with(&self.delimiter) {
-            return Err("the string that begins here runs into other text; check its quotes".into());
+            return Err(message!(
+                "dump_open_string",
+                "the string that begins here runs into other text; check its quotes"
+            ));
         }
         Ok(())
     }
 
     /// Moves input to the token's text.
-    fn copy(&mut self, count: usize) -> Result<(), String> {
+    fn copy(&mut self, count: usize) -> Result<(), Message> {
         let is_kept = self.make_room(count)?;
         let bytes = self.input.consume(count);
         if is_kept {
@@ -371,7 +413,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// Returns whether further bytes of the token are kept.
-    fn make_room(&mut self, count: usize) -> Result<bool, String> {
+    fn make_room(&mut self, count: usize) -> Result<bool, Message> {
         if self.is_skimming && self.text.len() > NAME_BYTES_MAX {
             return Ok(false);
         }

@@ -8,6 +8,8 @@ use super::schema::{self, SCHEMAS};
 use super::table::{SqlRow, SqlTable};
 use super::variables::SqlVariables;
 use super::{ConfigInfoRow, DumpError, DumpMessage, NacosDump, TenantInfoRow, unrelated};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 /// The words that begin a statement that commits the open transaction.
 const COMMITTING_WORDS: &str = "commit begin start create alter drop truncate rename lock unlock";
@@ -50,7 +52,10 @@ impl<'a> Script<'a> {
     pub(super) fn run(mut self) -> Result<NacosDump, DumpError> {
         let is_cut_off = self.statements().map_err(|why| self.error(why))?;
         if let Some(line) = self.uncommitted_line {
-            let why = "no COMMIT follows this change; the file may be incomplete".to_owned();
+            let why = message!(
+                "dump_no_commit",
+                "no COMMIT follows this change; the file may be incomplete"
+            );
             return Err(DumpError { line, why, is_dump: true });
         }
         self.warn_of_losses(is_cut_off);
@@ -72,7 +77,7 @@ impl<'a> Script<'a> {
     }
 
     /// Runs all statements, and returns whether the last one lacks its delimiter.
-    fn statements(&mut self) -> Result<bool, String> {
+    fn statements(&mut self) -> Result<bool, Message> {
         while self.lexer.token != SqlToken::EndOfFile {
             self.lexer.advance()?;
             if self.lexer.token == SqlToken::EndOfFile {
@@ -85,15 +90,20 @@ impl<'a> Script<'a> {
             }
             self.statement().map_err(|why| match self.statement_line {
                 line if line == self.lexer.line => why,
-                line => format!("{why} (the statement begins on line {line})"),
+                line => message!(
+                    "dump_statement",
+                    "{why} (the statement begins on line {line})",
+                    why,
+                    line
+                ),
             })?;
         }
         Ok(true)
     }
 
-    fn error(&mut self, mut why: String) -> DumpError {
+    fn error(&mut self, mut why: Message) -> DumpError {
         if self.lexer.is_cut_off() {
-            why += "; the file may be incomplete";
+            why = message!("dump_cut_off", "{why}; the file may be incomplete", why);
         }
         DumpError { line: self.lexer.line, why, is_dump: self.lexer.is_dump }
     }
@@ -101,27 +111,31 @@ impl<'a> Script<'a> {
     /// These warnings come first, because the import may lack data.
     fn warn_of_losses(&mut self, is_cut_off: bool) {
         let incomplete = match self.lexer.markers.first_line() {
-            Some(line) => Some((line, "the dump that begins here has no end")),
-            None => is_cut_off.then_some((self.statement_line, "the last statement has no `;`")),
+            Some(line) => {
+                Some((line, message!("dump_no_end", "the dump that begins here has no end")))
+            }
+            None => is_cut_off.then_some((
+                self.statement_line,
+                message!("dump_no_semicolon", "the last statement has no `;`"),
+            )),
         };
         let incomplete = incomplete.map(|(line, what)| DumpMessage {
             line,
-            why: format!(
-                "{what}, so the file may be incomplete; if it is, dump the database again"
+            why: message!(
+                "dump_incomplete",
+                "{what}, so the file may be incomplete; if it is, dump the database again",
+                what
             ),
         });
         let backslash = self.lost_backslash_line.map(|line| DumpMessage {
             line,
-            why: format!(
-                "as in MySQL, the content loses a backslash that escapes nothing; to keep it, \
-                 double it, or {OTHER_DATABASE_ADVICE}"
-            ),
+            why: message!("dump_lost_backslash", "as in MySQL, the content loses a backslash that escapes nothing; to keep it, double it, or {advice}", advice = OTHER_DATABASE_ADVICE),
         });
         self.warnings.splice(..0, incomplete.into_iter().chain(backslash));
     }
 
     /// Runs a statement up to its delimiter.
-    fn statement(&mut self) -> Result<(), String> {
+    fn statement(&mut self) -> Result<(), Message> {
         if self.lexer.is(COMMITTING_WORDS) {
             (self.is_in_transaction, self.uncommitted_line) = (false, None);
         }
@@ -145,11 +159,18 @@ impl<'a> Script<'a> {
                 self.is_in_transaction = self.lexer.is("begin transaction");
             }
             "rollback" if self.uncommitted_line.is_some() => {
-                return Err("ROLLBACK of imported rows is not supported".into());
+                return Err(message!(
+                    "dump_rollback",
+                    "ROLLBACK of imported rows is not supported"
+                ));
             }
             "commit" | "rollback" => self.is_in_transaction = false,
             _ if self.lexer.is_at_end() || self.lexer.is(unrelated::FIRST_WORDS) => {}
-            _ => return Err(self.lexer.expected("a supported statement of MySQL")),
+            _ => {
+                return Err(self
+                    .lexer
+                    .expected(message!("dump_unsupported", "a supported statement of MySQL")));
+            }
         }
         if let Some(table) = unrelated::skip(&mut self.lexer, &mut self.variables)? {
             self.tables[table].has_trigger = true;
@@ -157,7 +178,7 @@ impl<'a> Script<'a> {
         Ok(())
     }
 
-    fn set(&mut self) -> Result<(), String> {
+    fn set(&mut self) -> Result<(), Message> {
         self.lexer.advance()?;
         self.variables.assign_all(&mut self.lexer)?;
         if self.commits_each_change() {
@@ -166,7 +187,7 @@ impl<'a> Script<'a> {
         Ok(())
     }
 
-    fn insert(&mut self, mut on_duplicate: OnDuplicate) -> Result<(), String> {
+    fn insert(&mut self, mut on_duplicate: OnDuplicate) -> Result<(), Message> {
         self.lexer.advance()?;
         self.lexer.accept_all(PRIORITY_WORDS)?;
         if self.lexer.accept("ignore")? {
@@ -176,11 +197,16 @@ impl<'a> Script<'a> {
         let name = self.table_name()?;
         match name.table.as_str() {
             "config_info_beta" | "config_info_tag" | "config_info_gray" => {
-                self.warn("gray versions are not imported");
+                self.warn(message!("dump_grays", "gray versions are not imported"));
             }
-            "config_tags_relation" => self.warn("the tags of entries are not imported"),
+            "config_tags_relation" => {
+                self.warn(message!("dump_tags", "the tags of entries are not imported"))
+            }
             table if schema::NACOS_TABLES.split(' ').any(|it| it == table) => {}
-            _ => self.warn("the rows of unknown tables, such as this one, are not imported"),
+            _ => self.warn(message!(
+                "dump_unknown_tables",
+                "the rows of unknown tables, such as this one, are not imported"
+            )),
         }
         match self.find(name)? {
             Some(table) => self.change(table)?.insert(on_duplicate),
@@ -188,18 +214,21 @@ impl<'a> Script<'a> {
         }
     }
 
-    fn update(&mut self) -> Result<(), String> {
+    fn update(&mut self) -> Result<(), Message> {
         self.lexer.advance()?;
         self.lexer.accept_all(PRIORITY_WORDS)?;
         if let Some(table) = self.table()?
             && !self.change(table)?.update()?
         {
-            self.warn("the UPDATE matches no row of this file, so it has no effect");
+            self.warn(message!(
+                "dump_idle_update",
+                "the UPDATE matches no row of this file, so it has no effect"
+            ));
         }
         Ok(())
     }
 
-    fn delete(&mut self) -> Result<(), String> {
+    fn delete(&mut self) -> Result<(), Message> {
         self.lexer.advance()?;
         self.lexer.accept_all(PRIORITY_WORDS)?;
         if self.lexer.accept("from")?
@@ -210,7 +239,7 @@ impl<'a> Script<'a> {
         Ok(())
     }
 
-    fn create(&mut self) -> Result<(), String> {
+    fn create(&mut self) -> Result<(), Message> {
         self.lexer.advance()?;
         let is_replacing = self.lexer.accept_all("or replace")?;
         if !self.lexer.accept("table")? {
@@ -225,12 +254,16 @@ impl<'a> Script<'a> {
         } else if may_exist && (table.is_created || !table.rows().is_empty()) {
             return Ok(());
         } else if !table.rows().is_empty() {
-            return Err(format!("{} already exists", table.schema.name));
+            return Err(message!(
+                "dump_table_exists",
+                "{name} already exists",
+                name = table.schema.name
+            ));
         }
         DefinitionParser::new(&mut self.lexer, table).create()
     }
 
-    fn alter(&mut self) -> Result<(), String> {
+    fn alter(&mut self) -> Result<(), Message> {
         self.lexer.advance()?;
         if self.lexer.accept("table")?
             && let Some(table) = self.table()?
@@ -240,13 +273,16 @@ impl<'a> Script<'a> {
         Ok(())
     }
 
-    fn drop_tables(&mut self) -> Result<(), String> {
+    fn drop_tables(&mut self) -> Result<(), Message> {
         self.lexer.advance()?;
         if self.lexer.accept("database schema")? {
             self.lexer.accept_all("if exists")?;
             let database = self.lexer.name()?;
             if self.tables.iter().any(|it| it.database.is_empty() && !it.rows().is_empty()) {
-                return Err("this may drop the rows above; name their database with USE".into());
+                return Err(message!(
+                    "dump_drop",
+                    "this may drop the rows above; name their database with USE"
+                ));
             }
             for table in self.tables.iter_mut().filter(|it| it.database == database) {
                 table.reset(&mut self.lexer.budget);
@@ -261,7 +297,7 @@ impl<'a> Script<'a> {
         Ok(())
     }
 
-    fn truncate(&mut self) -> Result<(), String> {
+    fn truncate(&mut self) -> Result<(), Message> {
         self.lexer.accept_all("truncate table")?;
         if let Some(table) = self.table()? {
             self.tables[table].truncate(&mut self.lexer.budget);
@@ -270,12 +306,12 @@ impl<'a> Script<'a> {
     }
 
     /// Consumes the name of a table, and returns its position if it is one of the two.
-    fn table(&mut self) -> Result<Option<usize>, String> {
+    fn table(&mut self) -> Result<Option<usize>, Message> {
         let name = self.table_name()?;
         self.find(name)
     }
 
-    fn table_name(&mut self) -> Result<TableName, String> {
+    fn table_name(&mut self) -> Result<TableName, Message> {
         // Other databases put names in double quotes.
         self.lexer.is_dump |= self.lexer.token == SqlToken::Text;
         let first = self.lexer.name()?;
@@ -286,12 +322,15 @@ impl<'a> Script<'a> {
         // Text from a web page may have a no-break space, which MySQL takes for a part of the name.
         let mut parts = name.table.split(|it: char| !it.is_ascii() && !it.is_alphanumeric());
         if !name.table.is_ascii() && parts.any(|it| schema::position(it.as_bytes()).is_some()) {
-            return Err("a space or quote beside the name of the table is not ASCII".into());
+            return Err(message!(
+                "dump_table_name",
+                "a space or quote beside the name of the table is not ASCII"
+            ));
         }
         Ok(name)
     }
 
-    fn find(&mut self, name: TableName) -> Result<Option<usize>, String> {
+    fn find(&mut self, name: TableName) -> Result<Option<usize>, Message> {
         let Some(position) = schema::position(name.table.as_bytes()) else {
             return Ok(None);
         };
@@ -302,7 +341,11 @@ impl<'a> Script<'a> {
         }
         if !table.database.is_empty() {
             if !table.rows().is_empty() {
-                return Err(format!("a second database has {}; dump only one", name.table));
+                return Err(message!(
+                    "dump_second_database",
+                    "a second database has {table}; dump only one",
+                    table = name.table
+                ));
             }
             table.reset(&mut self.lexer.budget);
         }
@@ -310,9 +353,12 @@ impl<'a> Script<'a> {
         Ok(Some(position))
     }
 
-    fn change(&mut self, table: usize) -> Result<TableChange<'_, 'a>, String> {
+    fn change(&mut self, table: usize) -> Result<TableChange<'_, 'a>, Message> {
         if self.tables[table].has_trigger {
-            return Err("this change runs a trigger, which is not supported".into());
+            return Err(message!(
+                "dump_trigger",
+                "this change runs a trigger, which is not supported"
+            ));
         }
         if !self.commits_each_change() {
             self.uncommitted_line.get_or_insert(self.statement_line);
@@ -329,9 +375,9 @@ impl<'a> Script<'a> {
         !self.is_in_transaction && self.variables.has_autocommit()
     }
 
-    fn warn(&mut self, why: &str) {
+    fn warn(&mut self, why: Message) {
         if !self.warnings.iter().any(|it| it.why == why) {
-            self.warnings.push(DumpMessage { line: self.statement_line, why: why.to_owned() });
+            self.warnings.push(DumpMessage { line: self.statement_line, why });
         }
     }
 }

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use super::SqlValue;
 use super::budget::DumpBudget;
 use super::schema::{FIELDS_MAX, ID, TableSchema};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 /// The memory of a row in both indexes and in the result, apart from its texts.
 const ROW_OVERHEAD_BYTES: usize = 1 << 10;
@@ -34,9 +36,9 @@ pub(super) struct SqlTable {
 
 impl SqlRow {
     /// The primary key, or 0 if the table is to choose it.
-    fn id(&self) -> Result<u64, &'static str> {
+    fn id(&self) -> Result<u64, Message> {
         let id = self.values[ID].as_deref().map_or(Ok(0), str::parse);
-        id.map_err(|_| "the id is not a number")
+        id.map_err(|_| message!("dump_id", "the id is not a number"))
     }
 }
 
@@ -68,9 +70,15 @@ impl SqlTable {
         self.rows.into_values()
     }
 
-    pub(super) fn position(&self, column: &str) -> Result<usize, String> {
+    pub(super) fn position(&self, column: &str) -> Result<usize, Message> {
         let position = self.columns.iter().position(|it| it == column);
-        position.ok_or_else(|| format!("it names a column that {} does not have", self.schema.name))
+        position.ok_or_else(|| {
+            message!(
+                "dump_unknown_column",
+                "it names a column that {name} does not have",
+                name = self.schema.name
+            )
+        })
     }
 
     /// The form in which texts are equal if the table's collation takes them as equal.
@@ -80,13 +88,13 @@ impl SqlTable {
     }
 
     /// The id of a row that has the id or the unique key of this one.
-    pub(super) fn conflict(&self, row: &SqlRow) -> Result<Option<u64>, String> {
+    pub(super) fn conflict(&self, row: &SqlRow) -> Result<Option<u64>, Message> {
         let same_id = Some(row.id()?).filter(|id| self.rows.contains_key(id));
         Ok(same_id.or_else(|| self.ids_by_key.get(&self.key(row)?).copied()))
     }
 
     /// Gives a row without an id the next one.
-    pub(super) fn assign_id(&mut self, row: &mut SqlRow) -> Result<u64, String> {
+    pub(super) fn assign_id(&mut self, row: &mut SqlRow) -> Result<u64, Message> {
         let mut id = row.id()?;
         if id == 0 {
             id = self.next_id;
@@ -100,7 +108,7 @@ impl SqlTable {
         &mut self,
         mut row: SqlRow,
         budget: &mut DumpBudget<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Message> {
         let id = self.assign_id(&mut row)?;
         budget.keep(self.memory_bytes(&row))?;
         budget.work(self.key_bytes(&row) + ROW_OVERHEAD_BYTES)?;
@@ -109,7 +117,12 @@ impl SqlTable {
                 true => "id".to_owned(),
                 false => self.schema.fields[self.schema.unique.clone()].join(", "),
             };
-            return Err(format!("the row has the same {key} as the row on line {}", other.line));
+            return Err(message!(
+                "dump_duplicate_key",
+                "the row has the same {key} as the row on line {line}",
+                key,
+                line = other.line
+            ));
         }
         self.next_id = self.next_id.max(id.saturating_add(1));
         if let Some(key) = self.key(&row) {

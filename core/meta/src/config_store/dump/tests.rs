@@ -4,6 +4,7 @@ mod programs;
 mod properties;
 
 use super::*;
+use rollcall_protocol::message::ToMessage;
 
 const INSERT: &str = "INSERT INTO config_info (data_id, group_id, content) VALUES";
 
@@ -13,7 +14,7 @@ fn outcome(script: &str) -> String {
     let row = |it: &ConfigInfoRow| text(&it.key[2]) + "=" + &text(&it.content);
     match read(&mut script.replace("$I", INSERT).as_bytes(), &mut |_| true) {
         Ok(dump) => dump.configs.iter().map(row).collect::<Vec<_>>().join(" "),
-        Err(error) => error.to_string(),
+        Err(error) => error.to_message().into(),
     }
 }
 

@@ -5,6 +5,8 @@
 use super::lexer::{Lexer, SqlToken};
 use super::schema::{self, SCHEMAS};
 use super::variables::SqlVariables;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 /// The words that begin the other statements of a script. `SOURCE` and `EXECUTE` are missing,
 /// because they run statements that cannot be seen.
@@ -25,7 +27,7 @@ const CONTINUING_TOKENS: &str = ", . = < > + - * / ; from table exists as and or
 pub(super) fn skip(
     lexer: &mut Lexer<'_>,
     variables: &mut SqlVariables,
-) -> Result<Option<usize>, String> {
+) -> Result<Option<usize>, Message> {
     let (mut is_trigger, mut table_with_trigger) = (false, None);
     let (mut is_query, mut is_reading, mut may_assign) = (lexer.is("select"), false, false);
     let mut may_be_complete = true;
@@ -33,7 +35,11 @@ pub(super) fn skip(
     while !lexer.is_at_end() {
         if may_be_complete && lexer.is(INDIRECT_WORDS) {
             let word = lexer.word().to_ascii_uppercase();
-            return Err(format!("{word} is not supported; if this is a name, put it in backticks"));
+            return Err(message!(
+                "dump_word",
+                "{word} is not supported; if this is a name, put it in backticks",
+                word
+            ));
         }
         is_trigger |= lexer.is("trigger");
         if is_trigger && lexer.token != SqlToken::Text {
@@ -63,8 +69,10 @@ pub(super) fn skip(
             && let Some(table) = schema::position(&lexer.text)
         {
             let name = SCHEMAS[table].name;
-            return Err(format!(
-                "this use of {name} is not supported, or a `;` is missing before it"
+            return Err(message!(
+                "dump_table_use",
+                "this use of {name} is not supported, or a `;` is missing before it",
+                name
             ));
         }
         lexer.skip_item()?;

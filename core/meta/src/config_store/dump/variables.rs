@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::SqlValue;
 use super::budget::VALUE_OVERHEAD_BYTES;
 use super::expression::{Expression, variable_name};
-use super::foreign;
 use super::lexer::Lexer;
+use super::{SqlValue, foreign};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 const SQL_MODE: &str = "@@sql_mode";
 const CHARSET: &str = "@@character_set_client";
@@ -63,7 +64,7 @@ impl SqlVariables {
     /// Applies the assignments after `SET`, and stops at anything else.
     ///
     /// As in MySQL, all values are computed before any is assigned.
-    pub(super) fn assign_all(&mut self, lexer: &mut Lexer<'_>) -> Result<(), String> {
+    pub(super) fn assign_all(&mut self, lexer: &mut Lexer<'_>) -> Result<(), Message> {
         let mut assignments = Vec::new();
         loop {
             let is_charset = lexer.accept_all("names charset character set")?;
@@ -95,7 +96,7 @@ impl SqlVariables {
     }
 
     /// The mode decides how strings are read, so it must be known. Scripts often change it in a subquery.
-    fn parse_mode(&self, lexer: &mut Lexer<'_>) -> Result<Expression, String> {
+    fn parse_mode(&self, lexer: &mut Lexer<'_>) -> Result<Expression, Message> {
         let is_subquery = lexer.accept_all("( select")?;
         let mode = match lexer.accept("ifnull")? {
             true => self.parse_saved_mode(lexer)?,
@@ -107,13 +108,13 @@ impl SqlVariables {
         if matches!(mode, Expression::Call(..) | Expression::Unsupported)
             && mode.compute(&|it| self.resolve(it), &mut lexer.budget)?.is_none()
         {
-            return Err("cannot compute sql_mode".into());
+            return Err(message!("dump_sql_mode", "cannot compute sql_mode"));
         }
         Ok(mode)
     }
 
     /// The arguments of `IFNULL(@variable, mode)`, with which HeidiSQL restores the mode.
-    fn parse_saved_mode(&self, lexer: &mut Lexer<'_>) -> Result<Expression, String> {
+    fn parse_saved_mode(&self, lexer: &mut Lexer<'_>) -> Result<Expression, Message> {
         lexer.require("(")?;
         let saved = Expression::Variable(variable_name(lexer)?);
         lexer.require(",")?;
@@ -128,7 +129,7 @@ impl SqlVariables {
         value: Option<SqlValue>,
         may_be_number: bool,
         lexer: &mut Lexer<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Message> {
         let text = value.as_ref().and_then(Option::as_deref).unwrap_or_default();
         lexer.budget.work(text.len())?;
         let has = |word: &str| text.split(',').any(|it| it.trim().eq_ignore_ascii_case(word));
@@ -143,7 +144,7 @@ impl SqlVariables {
             }
             POSTGRES_SETTING => {
                 lexer.is_dump = true;
-                return Err(foreign::POSTGRES.into());
+                return Err(foreign::POSTGRES);
             }
             _ => {}
         }

@@ -4,6 +4,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::message;
+use crate::message::Message;
 use crate::nacos::PUBLIC_NAMESPACE;
 
 use super::ToolApi;
@@ -25,15 +27,19 @@ pub struct NamespaceInfo {
 
 impl NamespaceInfo {
     /// Checks the texts as Nacos does.
-    pub fn new(name: &str, description: Option<&str>) -> Result<Self, String> {
+    pub fn new(name: &str, description: Option<&str>) -> Result<Self, Message> {
         if !(1..=NAME_CHARS_MAX).contains(&name.chars().count()) || name.contains(NOT_IN_NAMES) {
-            return Err(format!(
-                "invalid namespace name: expected 1 to {NAME_CHARS_MAX} characters other than @#$%^&*"
+            return Err(message!(
+                "namespace_name_invalid",
+                "invalid namespace name: expected 1 to {limit} characters other than @#$%^&*",
+                limit = NAME_CHARS_MAX
             ));
         }
         if description.is_some_and(|it| it.chars().count() > DESCRIPTION_CHARS_MAX) {
-            return Err(format!(
-                "invalid namespace description: limit is {DESCRIPTION_CHARS_MAX} characters"
+            return Err(message!(
+                "namespace_description_invalid",
+                "invalid namespace description: limit is {limit} characters",
+                limit = DESCRIPTION_CHARS_MAX
             ));
         }
         Ok(Self { name: name.to_owned(), description: description.map(str::to_owned) })
@@ -41,7 +47,7 @@ impl NamespaceInfo {
 }
 
 /// The id of a namespace to create: the requested one, or a UUID of `random` if that is blank.
-pub fn new_id(requested: &str, random: [u8; 16]) -> Result<String, String> {
+pub fn new_id(requested: &str, random: [u8; 16]) -> Result<String, Message> {
     let id = requested.trim();
     if id.is_empty() {
         // The version, 4, and the variant have fixed bits.
@@ -56,11 +62,13 @@ pub fn new_id(requested: &str, random: [u8; 16]) -> Result<String, String> {
 }
 
 /// Checks the id of a namespace to create, as Nacos does.
-pub fn check_id(id: &str) -> Result<(), String> {
+pub fn check_id(id: &str) -> Result<(), Message> {
     let is_valid = |it: char| it.is_ascii_alphanumeric() || it == '_' || it == '-';
     if id.is_empty() || id.len() > ID_CHARS_MAX || !id.chars().all(is_valid) {
-        return Err(format!(
-            "invalid namespace id: expected up to {ID_CHARS_MAX} letters, digits, _ and -"
+        return Err(message!(
+            "namespace_id_invalid",
+            "invalid namespace id: expected up to {limit} letters, digits, _ and -",
+            limit = ID_CHARS_MAX
         ));
     }
     Ok(())

@@ -7,6 +7,7 @@ use rollcall_base::encrypted_file::{EncryptedFile, FileSealer};
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::encryption::{EncryptionKey, KeyHeader, KeyUse};
 use rollcall_io::http::{HttpBody, HttpResponse};
+use rollcall_protocol::message;
 
 use crate::api::ApiCall;
 use crate::node::AdminNode;
@@ -38,14 +39,21 @@ pub(super) fn open(call: &ApiCall) -> Result<Option<Vec<u8>>, ApiError> {
     let Some(file) = EncryptedFile::<BackupSummary>::parse(&call.request.body) else {
         return Ok(None);
     };
-    let key = file_key(&*call.node, &file.header().map_err(|why| ApiError::Body { why })?)?;
-    file.open(&key).map(Some).map_err(|why| ApiError::Body { why })
+    let key = file_key(
+        &*call.node,
+        &file.header().map_err(|why| ApiError::Body {
+            why: message!("backup_undecryptable", "{why}", why),
+        })?,
+    )?;
+    file.open(&key)
+        .map(Some)
+        .map_err(|why| ApiError::Body { why: message!("backup_undecryptable", "{why}", why) })
 }
 
 /// `POST /api/operators/key?header=`: the key of one backup, which opens no other.
 pub async fn show_key(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let header = KeyHeader::parse(call.params.required("header")?.as_bytes());
-    let why = "must be the field key of an encrypted backup".to_owned();
+    let why = message!("backup_key_field", "must be the field key of an encrypted backup");
     let header = header.ok_or(ApiError::Parameter { name: "header", why })?;
     call.configs.disclose(
         Event::Reveal,
@@ -56,9 +64,6 @@ pub async fn show_key(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespon
 
 fn file_key(node: &dyn AdminNode, header: &KeyHeader) -> Result<EncryptionKey, ApiError> {
     node.facts().keys.of_file(header, KeyUse::Backup).map_err(|_| ApiError::Conflict {
-        why: format!(
-            "the backup is encrypted with the key {}, which this node does not have; pass its file to `rollcall restore --key-file`",
-            header.key
-        ),
+        why: message!("backup_key_unknown", "the backup is encrypted with the key {key}, which this node does not have; pass its file to `rollcall restore --key-file`", key = header.key.to_string()),
     })
 }

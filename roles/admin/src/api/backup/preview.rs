@@ -2,14 +2,17 @@
 //!
 //! It describes the commands that the restore would commit, so the two cannot disagree.
 
-use rollcall_base::admin_api::backup::{RestorePreview, SettingAction, SettingChange, SettingKind};
-use rollcall_base::admin_api::backup::{RetainedCredential, SkippedCredential};
+use rollcall_base::admin_api::backup::{
+    RestorePreview, RetainedCredential, SettingAction, SettingChange, SettingKind,
+    SkippedCredential,
+};
 use rollcall_base::http::access::bearer;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AccessRole, SecretChange, closed};
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::{Blacklist, MetaCommand, MetaState, OffApp, replicas_id};
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::DataInfoId;
 
 use super::{logins, retained};
@@ -22,7 +25,10 @@ use crate::operations::settings;
 pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let mut backup = super::parse(call)?;
     if !backup.configs.is_empty() {
-        let why = "has config entries; preview them with /api/configs/import?onConflict=overwrite&dryRun=true, and restore=true for drafts";
+        let why = message!(
+            "preview_has_configs",
+            "has config entries; preview them with /api/configs/import?onConflict=overwrite&dryRun=true, and restore=true for drafts"
+        );
         return Err(ApiError::Body { why: why.to_owned() });
     }
     let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default();
@@ -38,7 +44,11 @@ pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, 
         add_command(&mut preview, &node.meta(), command, node.wall_ms());
     }
     if let Err(error) = checks::check(node, &commands, openness::is_confirmed(call)?) {
-        preview.warnings.push(format!("the restore is refused: {}", openness::explain(&error)));
+        preview.warnings.push(message!(
+            "restore_refused",
+            "the restore is refused: {why}",
+            why = openness::explain(&error)
+        ));
     }
     let adds_keys = preview.changes.iter().any(|it| it.kind == SettingKind::Key);
     let has_credential = !call.credential.is_empty() || bearer(call.headers()).is_some();
@@ -46,8 +56,7 @@ pub async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, 
         adds_keys && !has_credential && call.access.is_trust_temporary && !call.access.is_open;
     if adds_keys && !closed::is_closed(&node.meta()) && !call.access.requires_keys {
         preview.warnings.push(
-            "the restore adds the first access keys, which locks out clients without a key unless the key anonymous admits them"
-                .to_owned(),
+            message!("restore_locks_out", "the restore adds the first access keys, which locks out clients without a key unless the key anonymous admits them"),
         );
     }
     // The temporary key does not outlast the restore, so it admits no client here.
@@ -131,7 +140,12 @@ fn add_key(
         None => Vec::new(),
     };
     if !details.is_empty() {
-        preview.warnings.push(format!("key {name}: the restore {}", details.join(", and ")));
+        preview.warnings.push(message!(
+            "restore_changes_key",
+            "key {name}: the restore {details}",
+            name,
+            details = details.join(", and ")
+        ));
     }
     details.extend(effects::permission_changes(existing.as_ref(), key));
     if details.is_empty() && existing.is_some() {

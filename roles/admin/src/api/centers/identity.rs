@@ -9,6 +9,8 @@ use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::cluster::ClusterId;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::Name;
 
 use crate::api::nodes::remote::LookupPermit;
@@ -21,14 +23,14 @@ peer_queries! {
 }
 
 /// The name of a server's data center and the id of its cluster, or why they are not known.
-type Identity = Result<(Name, Option<ClusterId>), String>;
+type Identity = Result<(Name, Option<ClusterId>), Message>;
 
 /// Returns the warnings about these addresses for the data center `name`, or the reason to refuse them.
 pub(super) async fn check(
     node: &dyn AdminNode,
     name: &str,
     servers: &[Box<str>],
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<Message>, Message> {
     let centers = Center::in_use(&node.meta());
     let others = centers.iter().filter(|it| *it.name != *name).flat_map(|center| {
         let servers = center.servers.iter().take(limits::CENTER_COMPARED_SERVERS_MAX);
@@ -37,9 +39,10 @@ pub(super) async fn check(
     let (other_names, other_servers): (Vec<_>, Vec<_>) = others.unzip();
     let all = [servers, &other_servers].concat();
     let Some(identities) = through_session_node(node, all).await else {
-        return Ok(vec![
-            "the addresses were not checked, because no session node responded".to_owned(),
-        ]);
+        return Ok(vec![message!(
+            "center_unchecked",
+            "the addresses were not checked, because no session node responded"
+        )]);
     };
     let mut identities = identities.into_iter();
     let given = Vec::from_iter(servers.iter().map(|it| &**it).zip(&mut identities));
@@ -49,9 +52,7 @@ pub(super) async fn check(
     let mut warnings = warnings(name, &given);
     // To rename a data center, an operator adds the second name and then removes the first.
     if let Some((other, _)) = followed.iter().find(|(_, id)| Some(*id) == cluster) {
-        warnings.push(format!(
-            "this cluster is already followed as {other:?}, and only one of its names is served; remove the other"
-        ));
+        warnings.push(message!("center_followed", "this cluster is already followed as {other:?}, and only one of its names is served; remove the other", other));
     }
     Ok(warnings)
 }
@@ -60,41 +61,47 @@ pub(super) async fn check(
 fn check_clusters(
     given: &[(&str, Identity)],
     own: Option<ClusterId>,
-) -> Result<Option<ClusterId>, String> {
+) -> Result<Option<ClusterId>, Message> {
     let known = given.iter().filter_map(|(server, it)| Some((server, it.as_ref().ok()?.1?)));
     let mut first = None;
     for (server, cluster) in known {
         if own == Some(cluster) {
-            return Err(format!(
-                "{server} belongs to this cluster; name the nodes of the remote data center"
+            return Err(message!(
+                "center_own_server",
+                "{server} belongs to this cluster; name the nodes of the remote data center",
+                server
             ));
         }
         let (first_server, first_cluster) = *first.get_or_insert((server, cluster));
         if first_cluster != cluster {
-            return Err(format!(
-                "{first_server} and {server} belong to different clusters; add each cluster under its own name"
+            return Err(message!(
+                "center_mixed",
+                "{first_server} and {server} belong to different clusters; add each cluster under its own name",
+                first_server,
+                server
             ));
         }
     }
     Ok(first.map(|(_, cluster)| cluster))
 }
 
-fn warnings(name: &str, given: &[(&str, Identity)]) -> Vec<String> {
+fn warnings(name: &str, given: &[(&str, Identity)]) -> Vec<Message> {
     let mut warnings = Vec::new();
     for (server, identity) in given {
         match identity {
-            Err(why) => warnings.push(format!("cannot check {server}: {why}")),
+            Err(why) => warnings.push(message!(
+                "center_check_failed",
+                "cannot check {server}: {why}",
+                server,
+                why
+            )),
             Ok((reported, cluster)) => {
                 if **reported != *name {
                     let reported = &**reported;
-                    warnings.push(format!(
-                        "the data center at {server} is named {reported:?}, not {name:?}; check the address"
-                    ));
+                    warnings.push(message!("center_misnamed", "the data center at {server} is named {reported:?}, not {name:?}; check the address", server, reported, name));
                 }
                 if cluster.is_none() {
-                    warnings.push(format!(
-                        "the identity of {server} cannot be verified, because it runs SOFARegistry or a release before 0.11.0"
-                    ));
+                    warnings.push(message!("center_unverified", "the identity of {server} cannot be verified, because it runs SOFARegistry or a release before 0.11.0", server));
                 }
             }
         }
@@ -126,8 +133,13 @@ pub(in crate::api) async fn look_up(node: &dyn AdminNode, servers: &[Box<str>]) 
             rt::spawn(async move {
                 let timeout = limits::CENTER_CHECK_TIMEOUT;
                 let identity = rt::timeout(timeout, identify(&server, trust.as_deref())).await;
-                let identity = identity
-                    .unwrap_or_else(|| Err(format!("no response within {} s", timeout.as_secs())));
+                let identity = identity.unwrap_or_else(|| {
+                    Err(message!(
+                        "no_response_within",
+                        "no response within {seconds} s",
+                        seconds = timeout.as_secs()
+                    ))
+                });
                 drop(permit);
                 // The request may have been cancelled.
                 let _ = responder.send(identity.map(|it| (it.data_center, it.cluster)));
@@ -137,7 +149,7 @@ pub(in crate::api) async fn look_up(node: &dyn AdminNode, servers: &[Box<str>]) 
     }));
     let mut identities = Vec::new();
     for response in pending {
-        let busy = |_| Err("too many addresses are being checked".to_owned());
+        let busy = |_| Err(message!("center_checks_busy", "too many addresses are being checked"));
         identities.push(response.await.unwrap_or_else(busy));
     }
     identities

@@ -5,6 +5,7 @@ use rollcall_base::admin_api::config_store::{GrayList, WidenedGray};
 use rollcall_base::admin_api::envelope::Envelope;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::message;
 
 use super::{check_change, check_key_parameters, check_parameters, editor, percent_in, success};
 use crate::api::{ApiCall, chunked};
@@ -39,7 +40,7 @@ pub async fn widen(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespon
         (Some(addresses), None) => editor.widen_beta(&key, addresses).await?,
         (None, Some(percent)) => editor.raise_percent(&key, percent).await?,
         _ => {
-            let why = "this path takes either betaIps or grayPercent".to_owned();
+            let why = message!("gray_widening", "this path takes either betaIps or grayPercent");
             return Err(ApiError::Invalid { why });
         }
     };

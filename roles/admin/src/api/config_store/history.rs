@@ -130,7 +130,7 @@ fn describe(version: &VersionSummary) -> EntryChange {
         gray: version.gray_name.to_string(),
         key: author.name.to_string(),
         address: author.address,
-        protocol: author.protocol.to_string(),
+        protocol: author.interface().to_owned(),
         approval: version.approval.as_ref().map(|it| ApprovalSummary {
             author: it.author.to_string(),
             approver: it.review.reviewer.to_string(),

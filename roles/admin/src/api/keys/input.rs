@@ -5,13 +5,15 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_meta_core::auth::{AdminRole, PasswordHash};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use serde_json::Value;
 
 use crate::api::ApiCall;
 use crate::operations::access::{self, plan};
 
-pub(super) fn invalid(name: &'static str, why: impl Into<String>) -> ApiError {
-    ApiError::Parameter { name, why: why.into() }
+pub(super) fn invalid(name: &'static str, why: Message) -> ApiError {
+    ApiError::Parameter { name, why }
 }
 
 pub(super) fn user_name(name: &str) -> Result<&str, ApiError> {
@@ -21,7 +23,7 @@ pub(super) fn user_name(name: &str) -> Result<&str, ApiError> {
 /// The parameter `may`.
 pub(super) fn admin_role(call: &ApiCall) -> Result<AdminRole, ApiError> {
     let may = call.params.value("may").map_or(Ok(AdminRole::Nothing), str::parse);
-    may.map_err(|why: &str| invalid("may", why))
+    may.map_err(|why| invalid("may", why))
 }
 
 /// Whether the request states any permission or an admin role, even an empty one.
@@ -38,7 +40,10 @@ pub(super) fn name(call: &ApiCall) -> Result<&str, ApiError> {
 /// A field of a JSON body or a form.
 pub(super) fn secret(call: &ApiCall, field: &'static str) -> Result<Option<String>, ApiError> {
     if call.params.raw(field).is_some() {
-        return Err(invalid(field, "must be in the body, because proxies log URLs"));
+        return Err(invalid(
+            field,
+            message!("parameter_in_url", "must be in the body, because proxies log URLs"),
+        ));
     }
     let body = &call.request.body[..];
     if body.is_empty() {
@@ -48,9 +53,13 @@ pub(super) fn secret(call: &ApiCall, field: &'static str) -> Result<Option<Strin
         return Ok(Params::from_form(call.headers(), body)?.raw(field).map(str::to_owned));
     }
     let json = serde_json::from_slice::<Value>(body);
-    let json = json.map_err(|error| ApiError::Body { why: format!("is not JSON: {error}") })?;
+    let json = json.map_err(|error| ApiError::Body {
+        why: message!("parameter_json", "is not JSON: {error}", error),
+    })?;
     let text = |it: &Value| {
-        it.as_str().map(str::to_owned).ok_or_else(|| invalid(field, "must be a string"))
+        it.as_str()
+            .map(str::to_owned)
+            .ok_or_else(|| invalid(field, message!("parameter_string", "must be a string")))
     };
     json.get(field).map(text).transpose()
 }
@@ -79,11 +88,15 @@ pub(super) fn until_ms(call: &ApiCall, now_ms: u64) -> Result<u64, ApiError> {
     };
     let given = call.params.required(name)?.parse::<u64>();
     let until_ms = given
-        .map_err(|_| invalid(name, "must be a number of milliseconds"))?
+        .map_err(|_| {
+            invalid(name, message!("parameter_milliseconds", "must be a number of milliseconds"))
+        })?
         .saturating_add(origin_ms);
     let days = limits::OVERLAP_DAYS_MAX;
     if !(now_ms..=now_ms + days * 86_400_000).contains(&until_ms) {
-        return Err(ApiError::Invalid { why: format!("the time must be in the next {days} days") });
+        return Err(ApiError::Invalid {
+            why: message!("time_too_far", "the time must be in the next {days} days", days),
+        });
     }
     Ok(until_ms)
 }

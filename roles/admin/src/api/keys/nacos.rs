@@ -11,6 +11,7 @@ use rollcall_meta_core::auth::{
 };
 use rollcall_meta_core::cluster_settings::nacos_tokens_id;
 use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::message;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -43,7 +44,7 @@ struct ImportedUser {
 pub async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let body = params::json_body(call.headers(), &call.request.body)?;
     let user: ImportedUser = serde_json::from_value(body).map_err(|_| ApiError::Body {
-        why: "must have name and passwordHash, and may have the role may and the lists publish, subscribe, readConfig and writeConfig".to_owned(),
+        why: message!("imported_user_body", "must have name and passwordHash, and may have the role may and the lists publish, subscribe, readConfig and writeConfig"),
     })?;
     let name = input::user_name(&user.name)?;
     let ChangeOptions { is_dry_run, anyway } = openness::options(call)?;
@@ -55,7 +56,12 @@ pub async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse
         let (lowest, highest) = limits::PASSWORD_COSTS.into_inner();
         input::invalid(
             "passwordHash",
-            format!("must be a bcrypt hash with a cost from {lowest} to {highest}"),
+            message!(
+                "password_hash",
+                "must be a bcrypt hash with a cost from {lowest} to {highest}",
+                lowest,
+                highest
+            ),
         )
     })?;
     settings::require_current(node).await?;
@@ -92,7 +98,7 @@ pub async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse
     }
     if is_change && let Some(why) = checks::obstacle(node, &call.access, name, &key, anyway).await?
     {
-        return Ok(with_detail(reply::refused(&why), format!("name={name:?}")));
+        return Ok(with_detail(reply::refused(why), format!("name={name:?}")));
     }
     let data = json!(ImportedKey {
         access_key: name.to_owned(),
@@ -138,10 +144,14 @@ pub async fn accept_tokens(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     let text = input::secret(call, "secretKey")?.ok_or(ApiError::missing("secretKey"))?;
     let until_ms = input::until_ms(call, node.wall_ms())?;
     let tokens = NacosTokens::new(&text, until_ms);
-    let tokens = tokens.map_err(|error| ApiError::Invalid { why: error.to_string() })?;
+    let tokens = tokens.map_err(|error| ApiError::Invalid {
+        why: message!("signing_key_invalid", "{reason}", reason = error.to_string()),
+    })?;
     if is_wrapped(&text) {
-        let why = "give only the signing key, without a name, ${...}, escapes or a comment; if Nacos gets it from NACOS_AUTH_TOKEN, \
-                   give the value of that variable; encode a plain-text key in Base64";
+        let why = message!(
+            "signing_key_text",
+            "give only the signing key, without a name, ${...}, escapes or a comment; if Nacos gets it from NACOS_AUTH_TOKEN, give the value of that variable; encode a plain-text key in Base64"
+        );
         return Err(ApiError::Invalid { why: why.to_owned() });
     }
     settings::require_current(node).await?;
@@ -151,9 +161,10 @@ pub async fn accept_tokens(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
         data_info_id,
         value: tokens.value(),
     };
-    let effect = format!(
-        "access is widened: until {}, anyone who has the signing key of Nacos can act as any imported user",
-        utc(until_ms)
+    let effect = message!(
+        "nacos_tokens_accepted",
+        "access is widened: until {until_ms}, anyone who has the signing key of Nacos can act as any imported user",
+        until_ms = utc(until_ms)
     );
     let data = json!(AcceptedTokens { until_ms });
     openness::apply(node, call, vec![put], Some(data), vec![effect]).await

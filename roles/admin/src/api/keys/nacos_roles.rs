@@ -11,6 +11,8 @@ use rollcall_meta_core::auth::{
     AccessKey, AccessRole, ImportState, NacosPermission, RolePermissions,
 };
 use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use serde_json::json;
 
 use crate::api::{ApiCall, openness};
@@ -22,7 +24,10 @@ use crate::operations::access::{AccessError, AccessWriter, plan};
 pub async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let body = params::json_body(call.headers(), &call.request.body)?;
     let request: RoleImport = serde_json::from_value(body).map_err(|_| ApiError::Body {
-        why: "must have name, and may have permissions, members, nacos3 and removed".to_owned(),
+        why: message!(
+            "imported_role_body",
+            "must have name, and may have permissions, members, nacos3 and removed"
+        ),
     })?;
     let options = openness::options(call)?;
     let mut writer = AccessWriter::begin(node, &call.access, options).await?;
@@ -39,7 +44,7 @@ pub async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse
             openness::confirm(Some(json!(decided.take())), warnings, outcome.affected)
         }
         Err(AccessError::Failed(error)) => return Err(error),
-        Err(error) => reply::refused(&openness::explain(&error)),
+        Err(error) => reply::refused(openness::explain(&error)),
     };
     Ok(with_detail(response, format!("name={:?}", request.name)))
 }
@@ -80,7 +85,10 @@ fn wanted(
     for text in &request.permissions {
         let (action, resource) = text.split_once(':').unwrap_or((text, ""));
         let permission = NacosPermission::new(resource, action, request.nacos3);
-        nacos.push(permission.map_err(|why| AccessError::Invalid(format!("{text:?}: {why}")))?);
+        nacos.push(
+            permission
+                .map_err(|why| AccessError::Invalid(Message::about(format!("{text:?}"), why)))?,
+        );
     }
     let (mut members, mut left_out) = (BTreeSet::new(), Vec::new());
     for name in &request.members {

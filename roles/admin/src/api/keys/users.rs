@@ -5,6 +5,8 @@ use rollcall_base::config::MaskedString;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::auth::{AccessKey, ImportState, NacosPermission, RolePermissions};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 
 use super::input;
 use crate::api::{ApiCall, openness, patterns};
@@ -61,7 +63,7 @@ pub async fn change(
         Ok(outcome) => outcome,
         // A script can repeat these.
         Err(error @ (AccessError::AlreadyBound { .. } | AccessError::NotBound { .. })) => {
-            AccessOutcome { warnings: vec![error.to_string()], ..AccessOutcome::default() }
+            AccessOutcome { warnings: vec![error.to_message()], ..AccessOutcome::default() }
         }
         Err(error) => return openness::fail(error),
     };
@@ -73,7 +75,7 @@ fn read_change(
     node: &dyn AdminNode,
     call: &ApiCall,
     request: UserRequest,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Message>,
 ) -> Result<AccessChange, ApiError> {
     let text = |parameter| call.params.required(parameter).map(str::to_owned);
     let password = || {
@@ -83,7 +85,7 @@ fn read_change(
     Ok(match request {
         UserRequest::AddUser => {
             if text("name")?.contains(':') {
-                warnings.push("a user with a colon in its name can use the console and the SDKs, but not the commands".to_owned());
+                warnings.push(message!("user_name_colon", "a user with a colon in its name can use the console and the SDKs, but not the commands"));
             }
             let roles = all(call, "role").map(str::to_owned).collect();
             AccessChange::AddUser { name: text("name")?, password: password()?, roles }
@@ -118,7 +120,15 @@ fn nacos_permissions(call: &ApiCall) -> Result<Vec<NacosPermission>, ApiError> {
         let (action, resource) = text.split_once(':').unwrap_or((text, ""));
         let permission =
             NacosPermission::with_any_action(resource, action, true).map_err(|why| {
-                input::invalid("permission", format!("{text:?} is not like rw:shop:*:*: {why}"))
+                input::invalid(
+                    "permission",
+                    message!(
+                        "permission_text",
+                        "{text:?} is not like rw:shop:*:*: {why}",
+                        text,
+                        why
+                    ),
+                )
             })?;
         if !permissions.contains(&permission) {
             permissions.push(permission);

@@ -11,6 +11,7 @@ use rollcall_core::worker::client_move::{ClientMove, MoveTarget, Redirect};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::balance::{Transfers, plan_transfers};
 use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::NodeId;
 use serde_json::json;
 
@@ -56,7 +57,10 @@ pub async fn move_clients(
             let kept = required("count")?.parse::<u64>();
             let kept = kept.map_err(|_| ApiError::Parameter {
                 name: "count",
-                why: "must be the number of clients to keep on this node".into(),
+                why: message!(
+                    "parameter_kept_clients",
+                    "must be the number of clients to keep on this node"
+                ),
             })?;
             let clients = gather::counts(node).await?.connections;
             let fraction = fraction(clients.saturating_sub(kept), clients);
@@ -100,7 +104,7 @@ fn loader_factor(text: &str) -> Result<f64, ApiError> {
     let factor = factor.filter(|it| it.is_finite());
     factor.ok_or_else(|| ApiError::Parameter {
         name: "loaderFactor",
-        why: format!("must be a number, not {text:?}"),
+        why: message!("parameter_factor", "must be a number, not {text:?}", text),
     })
 }
 

@@ -7,6 +7,8 @@ use std::rc::Rc;
 use futures_channel::oneshot;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::NodeId;
 
 use super::plan::{self, Candidate};
@@ -15,7 +17,7 @@ use crate::node::{AdminNode, ClusterFacts};
 
 /// The voters and the other members. Waits briefly for a leader, because an operator may just have
 /// stopped the last one in order to remove it.
-pub(super) async fn candidates(node: &dyn AdminNode) -> Result<Vec<Candidate>, String> {
+pub(super) async fn candidates(node: &dyn AdminNode) -> Result<Vec<Candidate>, Message> {
     let deadline = node.monotonic() + limits::VOTER_CHANGE_WAIT;
     while let Some(cluster) = node.cluster() {
         if let Some(leader) = cluster.leader {
@@ -29,8 +31,10 @@ pub(super) async fn candidates(node: &dyn AdminNode) -> Result<Vec<Candidate>, S
         }
         rt::sleep(limits::VOTER_CHANGE_INTERVAL).await;
     }
-    Err("the meta nodes have no leader; start a majority of them, or see `rollcall meta recover`"
-        .to_owned())
+    Err(message!(
+        "meta_nodes_leaderless",
+        "the meta nodes have no leader; start a majority of them, or see `rollcall meta recover`"
+    ))
 }
 
 async fn probe(node: &dyn AdminNode, cluster: &ClusterFacts) -> Vec<Candidate> {
@@ -65,7 +69,7 @@ pub(super) async fn apply(
     node: &Rc<dyn AdminNode>,
     candidates: &[Candidate],
     wanted: BTreeSet<NodeId>,
-) -> Result<(), String> {
+) -> Result<(), Message> {
     let steps = plan::steps(candidates, &wanted)?;
     let (node, (responder, outcome)) = (Rc::clone(node), oneshot::channel());
     rt::spawn(async move {
@@ -76,11 +80,11 @@ pub(super) async fn apply(
         // The caller may have disconnected.
         let _ = responder.send(outcome);
     });
-    let stopped = |_| Err("the node is stopping".to_owned());
+    let stopped = |_| Err(message!("node_stopping", "the node is stopping"));
     outcome.await.unwrap_or_else(stopped)
 }
 
-async fn run(node: &dyn AdminNode, steps: &[Candidate]) -> Result<(), String> {
+async fn run(node: &dyn AdminNode, steps: &[Candidate]) -> Result<(), Message> {
     for (position, step) in steps.iter().enumerate() {
         let Err(why) = node.change_meta(step.id, !step.is_voter).await else {
             continue;
@@ -89,10 +93,21 @@ async fn run(node: &dyn AdminNode, steps: &[Candidate]) -> Result<(), String> {
         // The failed step may have had an effect too, such as a learner.
         let begun = position + usize::from(step.is_running);
         let left = match undo(node, &steps[..begun]).await.join(", ") {
-            left if left.is_empty() => "nothing was changed".to_owned(),
-            left => format!("the change of {left} could not be undone; see `rollcall status`"),
+            left if left.is_empty() => message!("voters_unchanged", "nothing was changed"),
+            left => message!(
+                "voters_not_undone",
+                "the change of {left} could not be undone; see `rollcall status`",
+                left
+            ),
         };
-        return Err(format!("cannot {action} {}: {why}; {left}", step.address));
+        return Err(message!(
+            "voter_change_failed",
+            "cannot {action} {address}: {why}; {left}",
+            action,
+            address = step.address,
+            why,
+            left
+        ));
     }
     Ok(())
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use rollcall_core::limits;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::NodeId;
 
 use crate::api::nodes::host_of;
@@ -22,7 +24,7 @@ pub(super) struct Candidate {
 
 /// Finds the node with this peer address, or else the one on this host. On a host with several
 /// nodes, a voter takes precedence.
-pub(super) fn resolve(candidates: &[Candidate], text: &str) -> Result<NodeId, String> {
+pub(super) fn resolve(candidates: &[Candidate], text: &str) -> Result<NodeId, Message> {
     // A new node can have the address of a voter that is down.
     let exact = candidates.iter().filter(|it| it.address == text);
     if let Some(exact) = exact.max_by_key(|it| it.is_running) {
@@ -36,11 +38,16 @@ pub(super) fn resolve(candidates: &[Candidate], text: &str) -> Result<NodeId, St
     }
     match on_host[..] {
         [found] => Ok(found.id),
-        [] => Err(format!("no node has the address {text}")),
+        [] => Err(message!("address_of_no_node", "no node has the address {text}", text)),
         _ => {
             let addresses: Vec<_> = on_host.iter().map(|it| it.address.as_str()).collect();
             let addresses = addresses.join(", ");
-            Err(format!("several nodes have the address {text}; use one of {addresses}"))
+            Err(message!(
+                "address_of_several_nodes",
+                "several nodes have the address {text}; use one of {addresses}",
+                text,
+                addresses
+            ))
         }
     }
 }
@@ -50,7 +57,7 @@ pub(super) fn resolve(candidates: &[Candidate], text: &str) -> Result<NodeId, St
 pub(super) fn steps(
     candidates: &[Candidate],
     wanted: &BTreeSet<NodeId>,
-) -> Result<Vec<Candidate>, String> {
+) -> Result<Vec<Candidate>, Message> {
     let changes = candidates.iter();
     let changes = changes.filter(|it| it.is_voter != wanted.contains(&it.id));
     let mut steps: Vec<_> = changes.cloned().collect();
@@ -58,30 +65,35 @@ pub(super) fn steps(
         return Ok(steps);
     }
     if wanted.is_empty() {
-        return Err("the last meta node cannot be removed".to_owned());
+        return Err(message!("last_meta_node", "the last meta node cannot be removed"));
     }
     let (count, limit) = (wanted.len(), limits::META_NODES_MAX);
     if count > limit {
-        return Err(format!("a cluster has at most {limit} meta nodes"));
+        return Err(message!("meta_node_limit", "a cluster has at most {limit} meta nodes", limit));
     }
     steps.iter().try_for_each(check_step)?;
     let running = candidates.iter().filter(|it| it.is_running);
     let running = running.filter(|it| wanted.contains(&it.id)).count();
     if running * 2 <= count {
-        return Err(format!(
-            "only {running} of the {count} remaining meta nodes would be running, which is no majority"
+        return Err(message!(
+            "voters_no_majority",
+            "only {running} of the {count} remaining meta nodes would be running, which is no majority",
+            running,
+            count
         ));
     }
     steps.sort_by_key(|it| (it.is_voter, it.is_running));
     Ok(steps)
 }
 
-fn check_step(step: &Candidate) -> Result<(), String> {
+fn check_step(step: &Candidate) -> Result<(), Message> {
     let address = &step.address;
     match (step.is_voter, step.is_running) {
-        (false, false) => Err(format!("node {address} does not respond")),
-        (true, true) if !step.has_other_role => Err(format!(
-            "meta is the only role of node {address}; stop the node first, then remove it"
+        (false, false) => Err(message!("voter_silent", "node {address} does not respond", address)),
+        (true, true) if !step.has_other_role => Err(message!(
+            "voter_only_role",
+            "meta is the only role of node {address}; stop the node first, then remove it",
+            address
         )),
         _ => Ok(()),
     }

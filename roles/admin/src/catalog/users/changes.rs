@@ -5,6 +5,7 @@ use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::messages::users::{NACOS_ADMIN_ROLE, RolePermission, UserChange, UserRight};
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{AdminRole, EffectiveKey, NacosPermission};
+use rollcall_protocol::message::ToMessage;
 use rollcall_protocol::nacos::tools::ToolApi;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
@@ -24,7 +25,7 @@ pub(super) async fn apply(
     let translated = translate(&node.meta(), right, change, request.api);
     let committed = match translated {
         Ok(it) => access::change(node, policy, &it, ChangeOptions::default()).await,
-        Err(why) => Err(AccessError::Refused(why)),
+        Err(why) => Err(AccessError::Refused(why.into_message())),
     };
     let (warnings, refusal) = match committed {
         Ok(outcome) => ([outcome.warnings, outcome.cut_offs].concat(), None),
@@ -32,7 +33,7 @@ pub(super) async fn apply(
         Err(error) => (Vec::new(), Some(to_refusal(error))),
     };
     let (action, params, confirmation) = describe(change);
-    let outcome = refusal.as_ref().map_or(Ok(warnings), |it| Err(it.message.as_str()));
+    let outcome = refusal.as_ref().map_or(Ok(warnings), |it| Err(&it.message));
     audit_change_with_warnings(action, &params, &context.author(), Some(&request.caller), outcome);
     if let Some(refusal) = refusal {
         return Err(refusal);

@@ -3,7 +3,11 @@
 use std::sync::Arc;
 
 use rollcall_base::http::reply::ApiError;
+use rollcall_meta_core::auth::AccessKey;
+use rollcall_meta_core::cluster_settings::draft_ends::DraftEnd;
 use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey, Draft, Review};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 use super::{REVIEW_DENIED, no_such_draft, outdated_warning, side_effects};
 use crate::config_store::{ListedEntry, ScopedConfigs, read};
@@ -23,6 +27,28 @@ pub struct ListedDraft {
 }
 
 impl ScopedConfigs {
+    /// How the caller's drafts have ended since a time, unless it has a new one for the entry.
+    pub fn own_draft_ends(&self, since_ms: u64) -> Vec<DraftEnd> {
+        let mut ends = DraftEnd::of_author(&self.node.meta(), &self.author.name, since_ms);
+        ends.retain(|it| {
+            self.sees_end(it) && self.node.configs().draft(&it.key, &it.author).is_none()
+        });
+        ends
+    }
+
+    /// How the last draft of an author for an entry has ended.
+    pub fn draft_end(&self, key: &ConfigKey, author: &str) -> Option<DraftEnd> {
+        DraftEnd::find(&self.node.meta(), key, author).filter(|it| self.sees_end(it))
+    }
+
+    /// A new user does not inherit the drafts of an earlier one with its name.
+    fn sees_end(&self, end: &DraftEnd) -> bool {
+        let created_ms =
+            AccessKey::find(&self.node.meta(), &end.author).map_or(0, |it| it.generation());
+        self.may_review(&end.key)
+            || self.is_author(&end.author) && self.may_propose(&end.key) && created_ms <= end.at_ms
+    }
+
     /// All drafts that the caller may know of, by key and author.
     pub fn drafts(&self) -> Vec<ListedDraft> {
         self.node.configs().iter_drafts().filter_map(|it| self.listed_draft(it)).collect()
@@ -70,13 +96,18 @@ impl ScopedConfigs {
 }
 
 impl ListedDraft {
+    /// Whether the entry has changed since the draft was begun, as far as the caller may know.
+    pub fn is_outdated(&self) -> bool {
+        self.entry.readable().and_then(|it| it.is_outdated(self.ordinary.as_deref())) == Some(true)
+    }
+
     /// Its base and its revision, if the caller may read the entry.
     pub fn secrets(&self) -> Option<&Draft> {
         self.entry.readable()?.draft()
     }
 
     /// The warnings about publishing it. Without the permission to read, they concern only the draft itself.
-    pub async fn warnings(&self, configs: &ScopedConfigs) -> Vec<String> {
+    pub async fn warnings(&self, configs: &ScopedConfigs) -> Vec<Message> {
         let (draft, ordinary) = (self.entry.readable(), self.ordinary.clone());
         let checked = match draft {
             Some(draft) => Arc::new(draft.promoted(ordinary.as_deref(), 0)),
@@ -86,15 +117,19 @@ impl ListedDraft {
         if let Some(mut why) = draft.and_then(|it| outdated_warning(it, ordinary.as_deref())) {
             if self.is_own {
                 let md5 = ordinary.as_deref().map_or("", ConfigEntry::md5);
-                why += &format!(
-                    "; merge that change, and propose again with --base-md5={md5} (baseMd5 over HTTP)"
+                why = message!(
+                    "draft_needs_merge",
+                    "{why}; merge that change, and propose again with --base-md5={md5} (baseMd5 over HTTP)",
+                    why,
+                    md5
                 );
             }
             warnings.push(why);
         }
         match background::run(move || side_effects::warnings(ordinary.as_deref(), &checked)).await {
             Ok(found) => warnings.extend(found),
-            Err(_) => warnings.push("the node is too busy to check the draft".to_owned()),
+            Err(_) => warnings
+                .push(message!("draft_check_busy", "the node is too busy to check the draft")),
         }
         warnings
     }

@@ -3,6 +3,8 @@
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::auth::AdminRole;
 use rollcall_meta_core::config_store::{ConfigAuthor, ConfigCommand, ConfigRefusal, ConfigWrite};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 use super::CheckedImport;
 use crate::config_store::record::ConfigRecord;
@@ -12,8 +14,10 @@ use crate::config_store::{ScopedConfigs, invalid};
 pub fn exclude(records: &mut [ConfigRecord]) -> Result<(), ApiError> {
     for (record, number) in records.iter_mut().zip(1_usize..) {
         if record.draft.is_some() {
-            return Err(invalid(format!(
-                "config entry number {number} is a draft, which only `rollcall restore` stores (restore=true over HTTP)"
+            return Err(invalid(message!(
+                "import_draft",
+                "config entry number {number} is a draft, which only `rollcall restore` stores (restore=true over HTTP)",
+                number
             )));
         }
         record.approval = None;
@@ -23,12 +27,15 @@ pub fn exclude(records: &mut [ConfigRecord]) -> Result<(), ApiError> {
 
 /// Checks that the caller may restore drafts and approvals.
 pub fn check_restore(role: AdminRole) -> Result<(), ApiError> {
-    let why = "restoring drafts and approvals needs the admin token or the role administer";
+    let why = message!(
+        "restore_needs_administer",
+        "restoring drafts and approvals needs the admin token or the role administer"
+    );
     (role == AdminRole::Administer).then_some(()).ok_or(ApiError::Forbidden { why })
 }
 
 /// A warning if the drafts of a batch would exceed a limit of drafts.
-pub fn limit_warning(configs: &ScopedConfigs, import: &CheckedImport) -> Option<String> {
+pub fn limit_warning(configs: &ScopedConfigs, import: &CheckedImport) -> Option<Message> {
     let node = &configs.node;
     let mut entries = import.taken();
     entries.retain(|it| it.draft().is_some());
@@ -36,7 +43,7 @@ pub fn limit_warning(configs: &ScopedConfigs, import: &CheckedImport) -> Option<
     let write = ConfigWrite::new(put, ConfigAuthor::default(), node.wall_ms());
     match import.store.result_with_records(&write, node.facts().configs.memory_limit) {
         Err(why @ (ConfigRefusal::TooManyDrafts { .. } | ConfigRefusal::DraftsTooLarge { .. })) => {
-            Some(format!("not all drafts fit: {why}"))
+            Some(message!("import_drafts_no_room", "not all drafts fit: {why}", why))
         }
         _ => None,
     }

@@ -13,6 +13,7 @@ use rollcall_meta_core::config_store::{
     ConfigCommand, ConfigCondition, ConfigEntry, ConfigRefusal, ConfigWrite, KeptAttributes,
     in_batches,
 };
+use rollcall_protocol::message;
 
 use super::{CheckedImport, Consent, completed, conflict};
 use crate::config_store::ConfigEditor;
@@ -166,6 +167,10 @@ impl<'a> ImportWriter<'a> {
 }
 
 fn changed(entry: &ConfigEntry) -> ApiError {
-    let why = format!("config entry {entry} has changed meanwhile, so it was not written");
+    let why = message!(
+        "import_conflict",
+        "config entry {entry} has changed meanwhile, so it was not written",
+        entry
+    );
     ApiError::Conflict { why }
 }

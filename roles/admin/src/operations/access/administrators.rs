@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use rollcall_meta_core::auth::{ANONYMOUS, AccessKey, AdminRole, EffectiveKey};
 use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 use super::AccessError;
 use super::effects::edited_key;
@@ -54,10 +56,9 @@ impl Demotion {
     }
 
     /// What an operator who has overridden the guard must know.
-    pub(super) fn warning(&self) -> Option<String> {
+    pub(super) fn warning(&self) -> Option<Message> {
         self.after.is_empty().then(|| {
-            "no key is left with the admin role administer; managing keys needs the admin token or an operator certificate"
-                .to_owned()
+            message!("no_administrator_left", "no key is left with the admin role administer; managing keys needs the admin token or an operator certificate")
         })
     }
 }

@@ -12,6 +12,8 @@ use rollcall_meta_core::auth::{
 use rollcall_meta_core::cluster_settings::nacos_tokens_id;
 use rollcall_meta_core::state::AccessValues;
 use rollcall_meta_core::{Blacklist, MetaCommand, MetaState};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::DataInfoId;
 
 use crate::node::AdminNode;
@@ -45,7 +47,7 @@ impl Restrictions {
     }
 
     /// Each way in which these settings allow more or less than `before`.
-    pub(crate) fn changes(&self, before: &Self, requires_keys: bool) -> Vec<String> {
+    pub(crate) fn changes(&self, before: &Self, requires_keys: bool) -> Vec<Message> {
         [self.warnings(before, requires_keys), self.losses(before)].concat()
     }
 
@@ -61,7 +63,7 @@ impl Restrictions {
     }
 
     /// What these settings allow that `before` did not. With `requires_keys`, the registry is never open.
-    fn warnings(&self, before: &Self, requires_keys: bool) -> Vec<String> {
+    fn warnings(&self, before: &Self, requires_keys: bool) -> Vec<Message> {
         let was_open = !before.is_closed && !requires_keys;
         let mut warnings = Vec::new();
         for (name, key, earlier) in self.changed_keys(before) {
@@ -71,39 +73,47 @@ impl Restrictions {
             let gains = gains(&key, earlier.as_deref(), was_open && name != ANONYMOUS);
             warnings.extend(gains.into_iter().map(|gain| match gain {
                 Gain::Services(what) if name == ANONYMOUS => {
-                    format!("this opens the registry: anyone, even without a key, may {what}")
+                    message!(
+                        "opens_registry",
+                        "this opens the registry: anyone, even without a key, may {what}",
+                        what
+                    )
                 }
-                Gain::Services(what) => format!("access is widened: key {name} may now {what}"),
+                Gain::Services(what) => message!(
+                    "gains_permission",
+                    "access is widened: key {name} may now {what}",
+                    name,
+                    what
+                ),
                 Gain::Role(role) => {
-                    format!(
-                        "access is widened: key {name} now has the admin role {}",
-                        role.as_str()
+                    message!(
+                        "gains_admin_role",
+                        "access is widened: key {name} now has the admin role {role}",
+                        name,
+                        role = role.as_str()
                     )
                 }
             }));
         }
         let (now, before) = (&self.blacklist, &before.blacklist);
         for (verb, now, before) in [
-            ("publish", &now.publishers, &before.publishers),
-            ("subscribe", &now.subscribers, &before.subscribers),
+            (message!("to_publish", "publish"), &now.publishers, &before.publishers),
+            (message!("to_subscribe", "subscribe"), &now.subscribers, &before.subscribers),
         ] {
             let count = before.difference(now).count();
             if count > 0 {
-                warnings.push(format!(
-                    "access is widened: the blacklist lost {count} of the addresses that may not {verb}"
-                ));
+                warnings.push(message!("blacklist_shrunk", "access is widened: the blacklist lost {count} of the addresses that may not {verb}", count, verb));
             }
         }
         warnings
     }
 
     /// What the holders of keys could do `before`, and can no longer.
-    fn losses(&self, before: &Self) -> Vec<String> {
+    fn losses(&self, before: &Self) -> Vec<Message> {
         let mut warnings = Vec::new();
         if !self.access.has_keys() && before.access.has_keys() {
             warnings.push(
-                "the last access key is gone, and the registry stays closed; to open it, give the key anonymous permissions with `rollcall access add-key anonymous`"
-                    .to_owned(),
+                message!("registry_stays_closed", "the last access key is gone, and the registry stays closed; to open it, give the key anonymous permissions with `rollcall access add-key anonymous`"),
             );
         }
         for (name, key, earlier) in self.changed_keys(before) {
@@ -112,17 +122,25 @@ impl Restrictions {
             };
             let is_kept = key.secrets(0).any(|it| it.born_ms == earlier.born_ms);
             if !is_kept && name != ANONYMOUS {
-                warnings.push(format!(
-                    "the secret of key {name} has changed, so clients with the previous secret are refused"
-                ));
+                warnings.push(message!("secret_changed", "the secret of key {name} has changed, so clients with the previous secret are refused", name));
             }
             let losses = gains(&earlier, Some(&*key), false).into_iter();
             warnings.extend(losses.map(|loss| match loss {
                 Gain::Services(what) => {
-                    format!("access is narrowed: key {name} had the permission to {what}")
+                    message!(
+                        "loses_permission",
+                        "access is narrowed: key {name} had the permission to {what}",
+                        name,
+                        what
+                    )
                 }
                 Gain::Role(role) => {
-                    format!("access is narrowed: key {name} lost the admin role {}", role.as_str())
+                    message!(
+                        "loses_admin_role",
+                        "access is narrowed: key {name} lost the admin role {role}",
+                        name,
+                        role = role.as_str()
+                    )
                 }
             }));
         }
@@ -167,7 +185,7 @@ pub(crate) fn role_changes(earlier: Option<&AccessRole>, role: &AccessRole) -> V
 
 /// Something that a key may do and could not before.
 enum Gain {
-    Services(String),
+    Services(Message),
     Role(AdminRole),
 }
 
@@ -177,11 +195,14 @@ fn gains(key: &AccessKey, earlier: Option<&AccessKey>, had_all_services: bool) -
     let earlier = earlier.unwrap_or(&nothing);
     let mut gains = Vec::new();
     for (verb, permission) in [
-        ("publish", Permission::Publish),
-        ("subscribe to", Permission::Subscribe),
-        ("read the config entries", Permission::ReadConfig),
-        ("write the config entries", Permission::WriteConfig),
-        ("propose drafts for the config entries", Permission::ProposeConfig),
+        (message!("may_publish", "publish"), Permission::Publish),
+        (message!("may_subscribe", "subscribe to"), Permission::Subscribe),
+        (message!("may_read", "read the config entries"), Permission::ReadConfig),
+        (message!("may_write", "write the config entries"), Permission::WriteConfig),
+        (
+            message!("may_propose", "propose drafts for the config entries"),
+            Permission::ProposeConfig,
+        ),
     ] {
         let (now, before) = (key.patterns(permission), earlier.patterns(permission));
         if had_all_services || now == before {
@@ -190,14 +211,23 @@ fn gains(key: &AccessKey, earlier: Option<&AccessKey>, had_all_services: bool) -
         let is_implied =
             |it| permission == Permission::ProposeConfig && is_covered(it, &earlier.write_config);
         let wider = now.iter().filter(|it| !is_covered(it, before) && !is_implied(*it));
-        let wider: Vec<_> = wider.take(NAMED_PATTERNS_MAX + 1).map(Pattern::to_string).collect();
-        match wider.split_at_checked(NAMED_PATTERNS_MAX) {
-            Some((named, [_])) => {
-                gains.push(Gain::Services(format!("{verb} {} and more", named.join(", "))))
+        let wider: Vec<_> = wider.take(NAMED_PATTERNS_MAX + 1).map(ToMessage::to_message).collect();
+        let patterns = Message::enumerate(wider.iter().take(NAMED_PATTERNS_MAX).cloned());
+        gains.extend(
+            match wider.len() {
+                0 => None,
+                ..=NAMED_PATTERNS_MAX => {
+                    Some(message!("permission_for", "{verb} {patterns}", verb, patterns))
+                }
+                _ => Some(message!(
+                    "permission_for_more",
+                    "{verb} {patterns} and more",
+                    verb,
+                    patterns
+                )),
             }
-            _ if wider.is_empty() => {}
-            _ => gains.push(Gain::Services(format!("{verb} {}", wider.join(", ")))),
-        }
+            .map(Gain::Services),
+        );
     }
     if key.power() > earlier.power() {
         gains.push(Gain::Role(key.power()));
@@ -217,11 +247,14 @@ fn is_covered(pattern: &Pattern, others: &[Pattern]) -> bool {
 }
 
 /// Replaces the warnings beyond [`WARNINGS_MAX`] with their number.
-pub(crate) fn shorten(warnings: &mut Vec<String>) {
+pub(crate) fn shorten(warnings: &mut Vec<Message>) {
     if let more @ 1.. = warnings.len().saturating_sub(WARNINGS_MAX) {
         warnings.truncate(WARNINGS_MAX);
-        warnings
-            .push(format!("the change has {more} more side effects; see `rollcall access list`"));
+        warnings.push(message!(
+            "more_side_effects",
+            "the change has {more} more side effects; see `rollcall access list`",
+            more
+        ));
     }
 }
 
@@ -267,8 +300,8 @@ pub(crate) async fn foresee(
     node: &dyn AdminNode,
     access: &AccessPolicy,
     commands: &[MetaCommand],
-) -> Vec<String> {
-    cut_offs(node, access, commands).await.lines("would cut off")
+) -> Vec<Message> {
+    cut_offs(node, access, commands).await.lines(true)
 }
 
 #[cfg(test)]

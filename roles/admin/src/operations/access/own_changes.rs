@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use rollcall_base::http::reply::ApiError;
+use rollcall_protocol::message;
 
 /// The number of users whose change a node works on at once.
 const USERS_MAX: usize = 4;
@@ -22,7 +23,10 @@ impl OwnChangePermit {
             Ok(Self(user.into()))
         } else {
             Err(ApiError::Unavailable {
-                why: "other password changes are in progress; retry".into(),
+                why: message!(
+                    "password_changes_busy",
+                    "other password changes are in progress; retry"
+                ),
             })
         }
     }

@@ -10,9 +10,11 @@ use rollcall_cluster::link::Secret;
 use rollcall_core::limits;
 use rollcall_meta_core::auth::{
     ANONYMOUS, AccessKey, AccessRole, AdminRole, ImportState, NacosPermission, PasswordHash,
-    RolePermissions, is_access_id,
+    Pattern, Permission, RolePermissions, is_access_id,
 };
 use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::DataInfoId;
 
 use super::error::AccessError;
@@ -25,15 +27,17 @@ pub(crate) type Plan = Result<Vec<MetaCommand>, AccessError>;
 const FIRST_VERSION: i64 = 2;
 
 /// Accepts what Nacos accepts as the name of a user or a role, as far as a request parameter can carry it.
-pub(crate) fn check_name(name: &str) -> Result<(), String> {
+pub(crate) fn check_name(name: &str) -> Result<(), Message> {
     let limit = limits::NAME_BYTES_MAX;
     if name.is_empty()
         || name.trim() != name
         || name.len() > limit
         || name.contains(char::is_control)
     {
-        return Err(format!(
-            "must have 1 to {limit} bytes, no control character, and no whitespace at either end"
+        return Err(message!(
+            "rule_of_names",
+            "must have 1 to {limit} bytes, no control character, and no whitespace at either end",
+            limit
         ));
     }
     Ok(())
@@ -60,7 +64,9 @@ pub(crate) fn role_command(meta: &MetaState, name: &str, role: &AccessRole) -> M
 
 /// Stores a role as it is, if it has a valid name and fits.
 pub(crate) fn put_role(meta: &MetaState, name: &str, role: &AccessRole) -> Plan {
-    let invalid = |why| AccessError::Invalid(format!("the role name {why}"));
+    let invalid = |why: Message| {
+        AccessError::Invalid(message!("role_name_invalid", "the role name {why}", why))
+    };
     let stored = meta.roles().find(name);
     if stored == Some(role) {
         return Ok(Vec::new());
@@ -68,15 +74,20 @@ pub(crate) fn put_role(meta: &MetaState, name: &str, role: &AccessRole) -> Plan 
     if stored.is_none() {
         check_name(name).map_err(invalid)?;
         if redact(name) != name {
-            return Err(invalid("is public, and must not contain a secret".to_owned()));
+            return Err(invalid(message!(
+                "name_is_public",
+                "is public, and must not contain a secret"
+            )));
         }
     }
     let (limit, before) =
         (limits::BOUND_PATTERNS_MAX, stored.map_or(0, AccessRole::bound_patterns));
     let total: usize = meta.roles().iter().map(|(_, it)| it.bound_patterns()).sum();
     if role.bound_patterns().saturating_sub(before) > limit.saturating_sub(total) {
-        return Err(AccessError::Refused(format!(
-            "the roles would exceed the limit of {limit} patterns, each counted once per member"
+        return Err(AccessError::Refused(message!(
+            "role_pattern_limit",
+            "the roles would exceed the limit of {limit} patterns, each counted once per member",
+            limit
         )));
     }
     Ok(vec![role_command(meta, name, role)])
@@ -120,8 +131,11 @@ impl ReplacedValues {
                 ![expected.as_ref(), wanted].contains(&lasting_value(meta, id).as_ref())
             })
         });
-        let why = "another request has changed the key or role meanwhile; retry";
-        if is_outdated { Err(AccessError::Outdated(why.to_owned())) } else { Ok(()) }
+        let why = message!(
+            "access_changed",
+            "another request has changed the key or role meanwhile; retry"
+        );
+        if is_outdated { Err(AccessError::Outdated(why)) } else { Ok(()) }
     }
 
     /// The commands that bring these values back.
@@ -142,8 +156,10 @@ fn lasting_value(meta: &MetaState, id: &DataInfoId) -> Option<Arc<str>> {
 
 fn user(meta: &MetaState, name: &str) -> Result<AccessKey, AccessError> {
     if name == ANONYMOUS {
-        return Err(AccessError::Invalid(format!(
-            "the key {ANONYMOUS} stands for clients without credentials; change it with `rollcall access add-key` or `remove-key`"
+        return Err(AccessError::Invalid(message!(
+            "anonymous_is_no_user",
+            "the key {name} stands for clients without credentials; change it with `rollcall access add-key` or `remove-key`",
+            name = ANONYMOUS
         )));
     }
     AccessKey::find(meta, name).ok_or_else(|| AccessError::UnknownUser(name.to_owned()))
@@ -214,18 +230,21 @@ pub(super) fn set_password(
 ) -> Plan {
     let before = user(meta, name)?;
     if before.password_hash.is_none() {
-        return Err(AccessError::Refused(format!(
-            "key {name:?} has a generated secret and no password; replace it with `rollcall access rotate-key`"
+        return Err(AccessError::Refused(message!(
+            "key_has_no_password",
+            "key {name:?} has a generated secret and no password; replace it with `rollcall access rotate-key`",
+            name
         )));
     }
     if change.own_secret_ms.is_some_and(|it| it != before.born_ms) {
-        return Err(AccessError::Refused(
-            "another request has just changed the password".to_owned(),
-        ));
+        return Err(AccessError::Refused(message!(
+            "password_just_changed",
+            "another request has just changed the password"
+        )));
     }
     let mut key = before.clone();
     let rotated = key.rotate(Some(change.hash.clone()), now_ms, now_ms);
-    rotated.map_err(|error| AccessError::Refused(error.to_string()))?;
+    rotated.map_err(|error| AccessError::Refused(error.to_message()))?;
     key.identify_password(change.root, Some(&before), now_ms);
     key.imported = key.imported.and(Some(ImportState::Changed));
     if change.own_secret_ms.is_some() {
@@ -236,7 +255,9 @@ pub(super) fn set_password(
 
 pub(super) fn add_role(meta: &MetaState, name: &str, permissions: &RolePermissions) -> Plan {
     match meta.roles().find(name) {
-        Some(_) => Err(AccessError::Refused(format!("role {name:?} already exists"))),
+        Some(_) => {
+            Err(AccessError::Refused(message!("role_exists", "role {name:?} already exists", name)))
+        }
         None => set_role(meta, name, permissions),
     }
 }
@@ -244,6 +265,34 @@ pub(super) fn add_role(meta: &MetaState, name: &str, permissions: &RolePermissio
 pub(super) fn set_role(meta: &MetaState, name: &str, permissions: &RolePermissions) -> Plan {
     let stored = role(meta, name).unwrap_or_default();
     put_changed_role(meta, name, AccessRole { permissions: permissions.clone(), ..stored })
+}
+
+/// A change of one part of a role.
+#[derive(Clone, Debug)]
+pub enum RoleEdit {
+    SetAdminRole(AdminRole),
+    AddPattern(Permission, Pattern),
+    RemovePattern(Permission, Pattern),
+}
+
+pub(super) fn edit_role(meta: &MetaState, name: &str, edit: &RoleEdit) -> Plan {
+    let mut role = role(meta, name)?;
+    let RolePermissions { patterns, may, .. } = &mut role.permissions;
+    match edit {
+        RoleEdit::SetAdminRole(admin_role) => *may = *admin_role,
+        RoleEdit::AddPattern(permission, pattern) if patterns.of(*permission).contains(pattern) => {
+            return Err(AccessError::AlreadyGranted(name.to_owned()));
+        }
+        RoleEdit::AddPattern(permission, pattern) => {
+            patterns.of_mut(*permission).push(pattern.clone())
+        }
+        RoleEdit::RemovePattern(permission, pattern) => {
+            if patterns.of_mut(*permission).extract_if(.., |it| it == pattern).count() == 0 {
+                return Err(AccessError::NotGranted(name.to_owned()));
+            }
+        }
+    }
+    put_changed_role(meta, name, role)
 }
 
 pub(crate) fn remove_role(meta: &MetaState, name: &str) -> Plan {

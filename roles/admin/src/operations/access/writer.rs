@@ -5,6 +5,8 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_meta_core::auth::{AccessKey, closed};
 use rollcall_meta_core::{MetaCommand, MetaRefusal, MetaState};
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 
 use super::administrators::Demotion;
 use super::effects::{self, Restrictions};
@@ -55,7 +57,10 @@ impl<'a> AccessWriter<'a> {
                 result => return result,
             }
         }
-        let why = "too many concurrent changes of this user or role; retry".to_owned();
+        let why = message!(
+            "access_changes_busy",
+            "too many concurrent changes of this user or role; retry"
+        );
         Err(ApiError::Unavailable { why }.into())
     }
 
@@ -88,13 +93,13 @@ impl<'a> AccessWriter<'a> {
             }
         }
         self.outcome.warnings.extend(warning);
-        let verb = if is_dry_run { "would cut off" } else { "cuts off" };
-        self.outcome.cut_offs.extend(clients.lines(verb));
+
+        self.outcome.cut_offs.extend(clients.lines(is_dry_run));
         Ok(())
     }
 
     /// The effects of the steps that were committed. `notes` precede their warnings.
-    pub(crate) fn finish(mut self, notes: Vec<String>) -> AccessOutcome {
+    pub(crate) fn finish(mut self, notes: Vec<Message>) -> AccessOutcome {
         let warnings = &mut self.outcome.warnings;
         warnings.splice(..0, notes);
         if let Some(before) = &self.before {
@@ -133,7 +138,7 @@ fn record_before(meta: &MetaState, command: &MetaCommand) -> Option<MetaCommand>
 async fn propose_one(node: &dyn AdminNode, command: MetaCommand) -> Result<u64, AccessError> {
     match split_refusal(node.propose(command).await)? {
         Ok(outcome) => Ok(outcome.affected),
-        Err(it @ MetaRefusal::NotNewer { .. }) => Err(AccessError::Outdated(it.to_string())),
-        Err(refusal) => Err(AccessError::Refused(refusal.to_string())),
+        Err(it @ MetaRefusal::NotNewer { .. }) => Err(AccessError::Outdated(it.to_message())),
+        Err(refusal) => Err(AccessError::Refused(refusal.to_message())),
     }
 }

@@ -7,6 +7,7 @@ use futures_channel::oneshot;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
+use rollcall_protocol::message;
 
 use super::syntax;
 use crate::node::LargeResponsePermit;
@@ -64,8 +65,9 @@ async fn run_in<T: Send + 'static>(
     queue: &'static LocalKey<WorkQueue>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    let busy =
-        || ApiError::Unavailable { why: "the node is busy with other pages; try again".to_owned() };
+    let busy = || ApiError::Unavailable {
+        why: message!("pages_busy", "the node is busy with other pages; try again"),
+    };
     let permit = rt::timeout(limits::CONFIG_TURN_WAIT, acquire(queue)).await.ok_or_else(busy)?;
     let (sender, result) = oneshot::channel();
     // The task keeps the permit until the thread ends, even if the browser has left.

@@ -14,6 +14,8 @@ use rollcall_base::config_store::{aes, secrets};
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::ConfigEntry;
 use rollcall_protocol::encoding::saved_text::BYTE_ORDER_MARK;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use roxmltree::Error as XmlError;
 use serde::de::IgnoredAny;
 
@@ -23,7 +25,7 @@ const MESSAGE_CHARS_MAX: usize = 300;
 enum Finding {
     Broken {
         line: usize,
-        why: String,
+        why: Message,
     },
     /// The text exceeds a limit of the check.
     Unchecked,
@@ -31,7 +33,7 @@ enum Finding {
 
 /// A message for the author of some content.
 pub struct SyntaxWarning {
-    text: String,
+    pub text: Message,
     /// The line of the error, from 1. `None` if the content was not checked.
     pub line: Option<usize>,
 }
@@ -46,17 +48,13 @@ impl SyntaxWarning {
             shown.lines().nth(line.saturating_sub(1)).is_some_and(|it| it.contains(secrets::MASK))
         };
         let hidden = |line| {
-            format!(
-                "Line {line} has a syntax error. The reason is hidden, because it may quote a secret."
+            message!(
+                "syntax_hidden",
+                "Line {line} has a syntax error. The reason is hidden, because it may quote a secret.",
+                line
             )
         };
         Self { text: self.line.filter(has_secret).map_or(self.text, hidden), line: self.line }
-    }
-}
-
-impl fmt::Display for SyntaxWarning {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.text)
     }
 }
 
@@ -93,11 +91,22 @@ pub fn warning(entry: &ConfigEntry) -> Option<SyntaxWarning> {
     let name = kind.to_uppercase();
     let (text, line) = match check(kind, &aes::text_of(entry)).err()? {
         Finding::Broken { line, why } => {
-            (format!("This is not valid {name}: {why:.MESSAGE_CHARS_MAX$}"), Some(line))
+            let is_long = why.chars().count() > MESSAGE_CHARS_MAX;
+            let why =
+                if is_long { format!("{why:.MESSAGE_CHARS_MAX$}").into_message() } else { why };
+            (message!("syntax_invalid", "This is not valid {name}: {why}", name, why), Some(line))
         }
         Finding::Unchecked => {
-            let why = "the content is too large or too complex";
-            (format!("The {name} syntax was not checked: {why}."), None)
+            let why = message!("syntax_too_complex", "the content is too large or too complex");
+            (
+                message!(
+                    "syntax_unchecked",
+                    "The {name} syntax was not checked: {why}.",
+                    name,
+                    why
+                ),
+                None,
+            )
         }
     };
     Some(SyntaxWarning { text, line })
@@ -126,13 +135,19 @@ fn within(count: usize, limit: usize) -> Result<(), Finding> {
     (count <= limit).then_some(()).ok_or(Finding::Unchecked)
 }
 
-fn broken_at(line: usize, why: &str) -> Finding {
-    Finding::Broken { line, why: format!("line {line}: {why}") }
+fn broken_at(line: usize, why: impl ToMessage) -> Finding {
+    Finding::Broken { line, why: message!("in_line", "line {line}: {why}", line, why) }
+}
+
+/// The reason of these libraries has the position, so only a translation adds the line.
+fn broken_in_library(line: usize, error: &dyn fmt::Display) -> Finding {
+    let reason = error.to_string();
+    Finding::Broken { line, why: message!("library_reason", "{reason}", line, reason) }
 }
 
 fn check_json(text: &str) -> Result<(), Finding> {
     let parsed = serde_json::from_str::<IgnoredAny>(text);
-    parsed.map(drop).map_err(|error| Finding::Broken { line: error.line(), why: error.to_string() })
+    parsed.map(drop).map_err(|error| broken_in_library(error.line(), &error))
 }
 
 fn check_toml(text: &str) -> Result<(), Finding> {
@@ -165,5 +180,5 @@ fn check_xml(text: &str) -> Result<(), Finding> {
         XmlError::UnclosedRootNode | XmlError::UnexpectedEndOfStream => text.lines().count(),
         _ => error.pos().row as usize,
     };
-    Err(Finding::Broken { line, why: error.to_string() })
+    Err(broken_in_library(line, &error))
 }

@@ -6,6 +6,8 @@ use rollcall_core::limits;
 use rollcall_core::query::{ListedPublishers, Query, QueryResult, Selection};
 use rollcall_meta_core::overrides::Registration;
 use rollcall_protocol::instance_text::InstanceAddress;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::{DataInfoId, NodeId};
 use rollcall_protocol::model::publisher::Publisher;
 use rollcall_protocol::model::version::DatumVersion;
@@ -52,7 +54,9 @@ pub(super) async fn occupancy(
         return local_occupancy(node, service, address, metadata_bytes).await;
     };
     let query = OccupancyAt(service.clone(), address.clone(), metadata_bytes);
-    ask(node, owner, query).await.map_err(|_| unavailable("its node did not respond"))?
+    ask(node, owner, query)
+        .await
+        .map_err(|_| unavailable(message!("owner_unanswered", "its node did not respond")))?
 }
 
 /// The publishers of a service. With an address, the result has at least those of that instance.
@@ -64,7 +68,7 @@ pub async fn publishers(
     let mut publishers = from_any_copy(node, service, address).await?;
     let own = OwnPublishers::read(node, Selection::DataInfoId(service.clone()))
         .await
-        .map_err(|it| unavailable(&it.to_string()))?;
+        .map_err(|it| unavailable(it.to_message()))?;
     publishers.retain(|it| !own.replaces(service, it));
     publishers.extend(own.of(service).cloned());
     Ok(publishers)
@@ -77,9 +81,9 @@ async fn from_any_copy(
 ) -> Result<Vec<Arc<Publisher>>, Refusal> {
     let mut sources = CopySources::new(node);
     while let Some((slot, row)) = node.slot_of(service) {
-        let source = sources
-            .choose(node.monotonic(), slot, &row)
-            .ok_or_else(|| unavailable("no node with a copy responded"))?;
+        let source = sources.choose(node.monotonic(), slot, &row).ok_or_else(|| {
+            unavailable(message!("replicas_unanswered", "no node with a copy responded"))
+        })?;
         let response = if sources.is_local(source) {
             Ok(from_own_copy(node, service, address).await)
         } else if source == row.owner {
@@ -90,7 +94,7 @@ async fn from_any_copy(
         let result = match response {
             Ok(result) => result,
             Err(PeerError::TimedOut) => continue,
-            Err(_) => Err(unavailable("its node did not respond")),
+            Err(_) => Err(unavailable(message!("owner_unanswered", "its node did not respond"))),
         };
         match result {
             Err(refusal) if refusal.kind == RefusalKind::Unavailable => {
@@ -119,7 +123,7 @@ fn if_whole(listed: ListedPublishers) -> Result<Vec<Arc<Publisher>>, Refusal> {
     if listed.is_complete {
         Ok(listed.publishers)
     } else {
-        Err(unavailable("the service is moving to another node"))
+        Err(unavailable(message!("service_moving", "the service is moving to another node")))
     }
 }
 
@@ -128,17 +132,17 @@ pub(super) async fn is_known(node: &dyn AdminNode, service: &DataInfoId) -> Resu
     let version = match remote_owner(node, service) {
         Some(owner) => ask(node, owner, ListVersion(service.clone()))
             .await
-            .map_err(|_| unavailable("its node did not respond"))?,
+            .map_err(|_| unavailable(message!("owner_unanswered", "its node did not respond")))?,
         None => match find_datum(node, service).await {
             Ok(datum) => datum.map(|it| it.version),
-            Err(error) => return Err(unavailable(&error.to_string())),
+            Err(error) => return Err(unavailable(error.to_message())),
         },
     };
     if version > Some(DatumVersion::UNKNOWN.wire()) {
         return Ok(true);
     }
     let caught_up = settings::catch_up(node).await;
-    caught_up.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))?;
+    caught_up.map_err(|error| Refusal::new(RefusalKind::Unavailable, error))?;
     Ok(node.meta().value(&ServiceSettings::id(service)).is_some())
 }
 
@@ -176,7 +180,11 @@ pub async fn answer(node: &dyn AdminNode, query: OverrideQuery) -> Option<Vec<u8
 fn within_peer_limit(publishers: Vec<Arc<Publisher>>) -> Result<Vec<Arc<Publisher>>, Refusal> {
     let limit = limits::HTTP_DIGEST_BYTES_MAX;
     if publishers.iter().map(|it| it.weight()).sum::<usize>() > limit {
-        let message = format!("the instances exceed the limit of {limit} bytes between nodes");
+        let message = message!(
+            "instances_too_large_to_send",
+            "the instances exceed the limit of {limit} bytes between nodes",
+            limit
+        );
         return Err(Refusal::new(RefusalKind::TooLarge, message));
     }
     Ok(publishers)
@@ -212,7 +220,7 @@ async fn local(
     let answers = cores(node).map(|core| node.query_core(core, query.clone()));
     let mut empty = None;
     for answer in answers.collect::<Vec<_>>() {
-        let answer = answer.await.map_err(|it| unavailable(&it.to_string()))?;
+        let answer = answer.await.map_err(|it| unavailable(it.to_message()))?;
         match answer {
             QueryResult::Listed(listed) if !listed.publishers.is_empty() || !listed.has_room => {
                 return Ok(listed);
@@ -221,10 +229,16 @@ async fn local(
             _ => {}
         }
     }
-    empty.ok_or_else(|| unavailable("the service is moving to another node"))
+    empty.ok_or_else(|| {
+        unavailable(message!("service_moving", "the service is moving to another node"))
+    })
 }
 
-fn unavailable(why: &str) -> Refusal {
-    let message = format!("the instances of the service are not available: {why}; retry");
+fn unavailable(why: Message) -> Refusal {
+    let message = message!(
+        "instances_unavailable",
+        "the instances of the service are not available: {why}; retry",
+        why
+    );
     Refusal::new(RefusalKind::Unavailable, message)
 }

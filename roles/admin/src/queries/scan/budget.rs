@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use rollcall_core::limits;
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message;
+use rollcall_protocol::message::ToMessage;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use rollcall_protocol::support::listing_memory::ListingMemory;
 use rollcall_protocol::support::transfer_memory::TransferReservation;
@@ -36,7 +38,11 @@ impl<'a> Pacer<'a> {
         let now = self.node.monotonic();
         if now >= self.until {
             let seconds = limits::CATALOG_TIMEOUT.as_secs();
-            return Err(unavailable(&format!("it took more than {seconds} s")));
+            return Err(unavailable(message!(
+                "scan_timeout",
+                "it took more than {seconds} s",
+                seconds
+            )));
         }
         if now.since(self.yielded_at.get()) >= limits::CATALOG_WORK_SLICE {
             self.node.yield_now().await;
@@ -82,14 +88,19 @@ impl<'a> ResultBudget<'a> {
         let limit = limits::LISTING_BYTES_MAX >> 20;
         Err(QueryError {
             core: None,
-            why: format!("the result exceeds {limit} MiB; narrow the search by name or address"),
+            why: message!(
+                "scan_too_large",
+                "the result exceeds {limit} MiB; narrow the search by name or address",
+                limit
+            ),
         })
     }
 }
 
 /// The refusal of a request that cannot be answered completely.
-pub(crate) fn unavailable(why: &str) -> Refusal {
-    let message = format!("no complete answer is available: {why}; retry");
+pub(crate) fn unavailable(why: impl ToMessage) -> Refusal {
+    let message =
+        message!("no_complete_answer", "no complete answer is available: {why}; retry", why);
     Refusal::new(RefusalKind::Unavailable, message)
 }
 

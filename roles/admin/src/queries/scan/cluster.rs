@@ -12,6 +12,8 @@ use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::cluster::NodeRecord;
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::{DataInfoId, Name, NodeId};
 use rollcall_protocol::refusal::Refusal;
 
@@ -39,13 +41,23 @@ pub(super) enum Coverage {
 
 /// Why a scan has no result.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_message())]
 pub(super) enum ScanError {
-    #[error("{0}")]
     Local(QueryError),
-    #[error("the cluster has no data node")]
     NoDataNode,
-    #[error("some services have no copy on a node that responds")]
     NoCopy,
+}
+
+impl ToMessage for ScanError {
+    fn to_message(&self) -> Message {
+        match self {
+            Self::Local(cause) => cause.to_message(),
+            Self::NoDataNode => message!("scan_no_data_node", "the cluster has no data node"),
+            Self::NoCopy => {
+                message!("scan_no_copy", "some services have no copy on a node that responds")
+            }
+        }
+    }
 }
 
 impl From<ScanError> for Refusal {
@@ -58,7 +70,7 @@ impl From<ScanError> for QueryError {
     fn from(error: ScanError) -> Self {
         match error {
             ScanError::Local(error) => error,
-            other => Self { core: None, why: other.to_string() },
+            other => Self { core: None, why: other.to_message() },
         }
     }
 }

@@ -6,7 +6,10 @@ use rollcall_base::admin_api::settings::{CenterFault, CenterHealth, CenterState}
 use rollcall_core::query::centers::CenterReport;
 use rollcall_core::query::{Query, QueryResult};
 use rollcall_meta_core::centers::Center;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, MessageParts, ToMessage};
 use rollcall_protocol::model::names::{CoreId, Name};
+use serde::{Deserialize, Serialize};
 
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::Survey;
@@ -14,14 +17,14 @@ use crate::queries::gather::unexpected_answer;
 use crate::queries::peers::{ask_all, peer_queries};
 
 peer_queries! {
-    CentersQuery -> json(Vec<CenterReport>) = Console(Survey::Centers);
+    CentersQuery -> json(Vec<SentReport>) = Console(Survey::Centers);
 }
 
 /// The reports of a session node, or why there are none.
 struct NodeReports {
     /// `None` for a node that is in no cluster.
     name: Option<Name>,
-    reports: Result<Vec<CenterReport>, String>,
+    reports: Result<Vec<CenterReport>, Message>,
 }
 
 /// The reports of all cores of this node. The queries are sent before the future is polled.
@@ -53,23 +56,30 @@ pub fn gather(node: &dyn AdminNode) -> impl Future<Output = BTreeMap<Name, Cente
     async move {
         let mut nodes = Vec::new();
         if let Some(own) = own {
-            let reports = own.await.map_err(|error| error.to_string());
+            let reports = own.await.map_err(|error| error.to_message());
             nodes.push(NodeReports { name: own_name, reports });
         }
-        nodes.extend(others.await.into_iter().map(|(peer, reports)| NodeReports {
-            reports: reports.map_err(|_| "no response".to_owned()),
-            name: Some(peer.name),
+        nodes.extend(others.await.into_iter().map(|(peer, reports)| {
+            NodeReports {
+                reports: reports
+                    .map(SentReport::into_reports)
+                    .map_err(|_| message!("no_response", "no response")),
+                name: Some(peer.name),
+            }
         }));
         centers.into_iter().map(|it| (it.name.clone(), health(&it.name, &nodes))).collect()
     }
 }
 
 /// One line for each data center that has a problem.
-pub fn problem_lines(all: &BTreeMap<Name, CenterHealth>) -> Vec<String> {
+pub fn problem_lines(all: &BTreeMap<Name, CenterHealth>) -> Vec<Message> {
     let lines = all.iter().filter_map(|(name, health)| {
         let notices = health.notices();
-        let more = if notices.len() > 1 { "; `rollcall center list` shows more" } else { "" };
-        Some(format!("{name}: {}{more}", notices.first()?))
+        let line = Message::about(name, notices.first()?.clone());
+        Some(match notices.len() {
+            1 => line,
+            _ => message!("center_more", "{line}; `rollcall center list` shows more", line),
+        })
     });
     lines.collect()
 }
@@ -92,9 +102,14 @@ fn health(center: &str, nodes: &[NodeReports]) -> CenterHealth {
         let all = node.reports.iter().flatten();
         let reports = Vec::from_iter(all.filter(|it| *it.name == *center));
         if reports.is_empty() {
-            let why = node.reports.as_ref().err().map_or("does not follow it yet", |it| it);
-            let name = node.name.as_deref().unwrap_or("this node");
-            health.unknown_nodes.push(format!("{name} ({why})"));
+            let why = node
+                .reports
+                .as_ref()
+                .err()
+                .cloned()
+                .unwrap_or(message!("center_not_followed", "does not follow it yet"));
+            let name = node.name.as_ref().map_or_else(super::this_node, Name::to_message);
+            health.unknown_nodes.push(message!("with_reason", "{name} ({why})", name, why));
             health.state = health.state.max(CenterState::Unknown);
         }
         add_node(&mut health, node.name.as_deref(), &reports);
@@ -115,7 +130,7 @@ fn add_node(health: &mut CenterHealth, node: Option<&str>, cores: &[&CenterRepor
     let problems = cores.iter().filter_map(|it| Some((state(it), it.problem.as_ref()?)));
     let Some((state, oldest)) = problems.max_by_key(|(_, it)| it.age_ms) else { return };
     let node = node.map(str::to_owned);
-    let cause = with_remedy(&oldest.cause);
+    let cause = with_remedy(oldest.cause.clone());
     match health.problems.iter_mut().find(|it| it.state == state && it.cause == cause) {
         Some(same) => {
             same.age_ms = same.age_ms.max(oldest.age_ms);
@@ -125,15 +140,50 @@ fn add_node(health: &mut CenterHealth, node: Option<&str>, cores: &[&CenterRepor
             state,
             cause,
             age_ms: oldest.age_ms,
-            service: oldest.service.as_ref().map(ToString::to_string),
+            service: oldest.service.as_ref().map(ToMessage::to_message),
             nodes: Vec::from_iter(node),
         }),
     }
 }
 
-/// A remote's refusal names the command that grants access, but not where to run it or for which keys.
-fn with_remedy(cause: &str) -> String {
-    let remedy = " in the remote data center, with --subscribe; over TLS, each session node uses the key that is named after its certificate";
-    let names_command = cause.ends_with("`rollcall access add-key`");
-    format!("{cause}{}", if names_command { remedy } else { "" })
+/// A report for another node.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SentReport {
+    #[serde(flatten)]
+    report: CenterReport,
+    /// Link protocol 16 has only the texts.
+    #[serde(default)]
+    parts: MessageParts,
+}
+
+impl SentReport {
+    pub(super) fn of_reports(reports: Vec<CenterReport>) -> Vec<Self> {
+        let sent = reports.into_iter().map(|report| {
+            let messages = report.problem.iter().map(|it| &it.cause).chain(&report.warning);
+            Self { parts: MessageParts::of(messages), report }
+        });
+        sent.collect()
+    }
+
+    fn into_reports(sent: Vec<Self>) -> Vec<CenterReport> {
+        let reports = sent.into_iter().map(|Self { mut report, parts }| {
+            parts.restore(
+                report.problem.iter_mut().map(|it| &mut it.cause).chain(&mut report.warning),
+            );
+            report
+        });
+        reports.collect()
+    }
+}
+
+/// Says where to run the command that a remote node's refusal names. Bolt carries only its text.
+fn with_remedy(cause: Message) -> Message {
+    match cause.ends_with("`rollcall access add-key`") {
+        true => message!(
+            "center_key_advice",
+            "{cause} in the remote data center, with --subscribe; over TLS, each session node uses the key that is named after its certificate",
+            cause
+        ),
+        false => cause,
+    }
 }

@@ -1,5 +1,7 @@
 //! Searches the client connections of one node.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::net::{IpAddr, SocketAddr};
 
 use rollcall_base::http::params::canonical;
@@ -17,6 +19,9 @@ pub struct ConnectionMatches {
     /// The total number of matches.
     pub count: u64,
     pub first: FirstRows<SocketAddr, ConnectionRow>,
+    /// How many more connections a row sums up. Each instance that is registered over HTTP counts as one.
+    #[serde(default)]
+    pub further: BTreeMap<SocketAddr, u64>,
 }
 
 impl ConnectionFilter {
@@ -55,7 +60,8 @@ pub async fn local_connections(
     node: &dyn AdminNode,
     filter: &ConnectionFilter,
 ) -> Result<ConnectionMatches, QueryError> {
-    let mut connected = ConnectionMatches { count: 0, first: FirstRows::default() };
+    let mut connected =
+        ConnectionMatches { count: 0, first: FirstRows::default(), further: BTreeMap::new() };
     let query = |after| Query::Connections { address: None, after };
     for_each(node, deadline(node), query, async |row: ConnectionRow| {
         if filter.matches(&row) {
@@ -64,11 +70,31 @@ pub async fn local_connections(
             if filter.after.is_none_or(|after| address > after)
                 && let Some(entry) = connected.first.entry(address)
             {
-                entry.or_insert(row);
+                match entry {
+                    Entry::Vacant(entry) => {
+                        entry.insert(row);
+                        connected
+                            .further
+                            .retain(|address, _| connected.first.rows.contains_key(address));
+                    }
+                    Entry::Occupied(mut entry) => {
+                        add(entry.get_mut(), &row);
+                        *connected.further.entry(address).or_default() += 1;
+                    }
+                }
             }
         }
         Ok(())
     })
     .await?;
     Ok(connected)
+}
+
+fn add(sum: &mut ConnectionRow, row: &ConnectionRow) {
+    sum.publishers += row.publishers;
+    sum.subscribers += row.subscribers;
+    sum.configurators += row.configurators;
+    sum.sent_bytes += row.sent_bytes;
+    sum.received_bytes += row.received_bytes;
+    sum.opened_ms = sum.opened_ms.min(row.opened_ms);
 }

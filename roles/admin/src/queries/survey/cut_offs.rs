@@ -16,10 +16,12 @@ use rollcall_core::query::{
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{AccessKeys, KeyEdits};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::message;
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::{DataInfoId, Name};
 use serde::{Deserialize, Serialize};
 
-use super::SurveyResults;
+use super::{SurveyResults, this_node};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::Survey;
 use crate::queries::gather::for_each;
@@ -67,24 +69,35 @@ impl CutOffs {
     }
 
     /// A summary and one line for each named client. `verb` is "cuts off" or "would cut off".
-    pub(crate) fn lines(&self, verb: &str) -> Vec<String> {
+    pub(crate) fn lines(&self, is_foreseen: bool) -> Vec<Message> {
         let (count, shown) = (self.count, self.named.len() as u64);
         let mut lines = Vec::new();
         if count > 0 {
-            let noun = if count == 1 { "client" } else { "clients" };
-            let part =
-                if shown < count { format!(", of which {shown} are named") } else { String::new() };
-            lines.push(format!("the change {verb} {count} {noun}{part}"));
+            let clients = match count {
+                1 => message!("one_client", "1 client"),
+                _ => message!("clients", "{count} clients", count),
+            };
+            let line = match is_foreseen {
+                true => message!("cut_off_foreseen", "the change would cut off {clients}", clients),
+                false => message!("cut_off_done", "the change cuts off {clients}", clients),
+            };
+            lines.push(match shown < count {
+                true => {
+                    message!("cut_off_named", "{line}, of which {shown} are named", line, shown)
+                }
+                false => line,
+            });
         }
         lines.extend(self.named.iter().map(CutOff::line));
         if !self.unchecked.is_empty() {
             let names = self
                 .unchecked
                 .iter()
-                .map(|it| if it.is_empty() { "this node" } else { it.as_str() });
-            lines.push(format!(
-                "the clients of {} were not checked (no response in time), and may be cut off",
-                names.collect::<Vec<_>>().join(", ")
+                .map(|it| if it.is_empty() { this_node() } else { it.to_message() });
+            lines.push(message!(
+                "cut_off_unchecked",
+                "the clients of {nodes} were not checked (no response in time), and may be cut off",
+                nodes = Message::enumerate(names)
             ));
         }
         lines
@@ -141,27 +154,46 @@ impl CutOffs {
 }
 
 impl CutOff {
-    fn line(&self) -> String {
-        let facts = self
+    fn line(&self) -> Message {
+        let keys = self
             .keys
             .iter()
-            .map(|it| ("key", it))
-            .chain([("app", &self.app), ("node", &self.node)]);
-        let facts = facts.filter(|(_, it)| !it.is_empty());
-        let facts: Vec<_> = facts.map(|(label, it)| format!("{label} {it}")).collect();
+            .map(|name| message!("client_key", "key {name}", name = printable(name)));
+        let given = |name: &Name| Some(printable(name)).filter(|it| !it.is_empty());
+        let app = given(&self.app).map(|name| message!("client_app", "app {name}", name));
+        let node = given(&self.node).map(|name| message!("node", "node {name}", name));
+        let facts = Message::enumerate(keys.chain(app).chain(node));
         let loss = match &self.loss {
-            AccessLoss::Publisher(id) => format!("loses its registration of {}", service_name(id)),
-            AccessLoss::Subscription(id) => {
-                format!("loses its subscription to {}", service_name(id))
+            AccessLoss::Publisher(id) => message!(
+                "loses_registration",
+                "loses its registration of {service}",
+                service = printable(&service_name(id))
+            ),
+            AccessLoss::Subscription(id) => message!(
+                "loses_subscription",
+                "loses its subscription to {service}",
+                service = printable(&service_name(id))
+            ),
+            AccessLoss::Listen(entry) => message!(
+                "loses_entry",
+                "loses access to the config entry {entry}",
+                entry = printable(&entry.to_string())
+            ),
+            AccessLoss::Secret => {
+                message!("loses_secret", "cannot authenticate again with its secret")
             }
-            AccessLoss::Listen(entry) => format!("loses access to the config entry {entry}"),
-            AccessLoss::Secret => "cannot authenticate again with its secret".to_owned(),
         };
-        let more = match self.loss_count {
-            0 | 1 => String::new(),
-            count => format!(", and {} more", count - 1),
-        };
-        printable(&format!("{} ({}) {loss}{more}", self.client, facts.join(", ")))
+        let line = message!(
+            "cut_off",
+            "{client} ({facts}) {loss}",
+            facts,
+            loss,
+            client = printable(&self.client)
+        );
+        match self.loss_count {
+            0 | 1 => line,
+            count => message!("cut_off_more", "{line}, and {count} more", line, count = count - 1),
+        }
     }
 }
 
@@ -257,7 +289,7 @@ mod tests {
             found.add(client, &change);
         }
 
-        let lines = found.lines("cuts off");
+        let lines = found.lines(false);
 
         assert_eq!(lines[0], "the change cuts off 30 clients, of which 20 are named");
         assert_eq!(

@@ -6,6 +6,7 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_core::query::{PageCursor, Query, QueryResult, Selection};
 use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::DataInfoId;
 
 use super::services::{HealthCounts, ServiceSummary, count_health};
@@ -42,7 +43,11 @@ impl HealthFilter {
         let mut all = [Self::Unhealthy, Self::Down, Self::Healthy].into_iter();
         all.find(|it| it.as_str() == text).ok_or_else(|| ApiError::Parameter {
             name: "health",
-            why: format!("must be unhealthy, down or healthy, not {text:?}"),
+            why: message!(
+                "parameter_health",
+                "must be unhealthy, down or healthy, not {text:?}",
+                text
+            ),
         })
     }
 

@@ -7,6 +7,7 @@ use rollcall_core::config_store::{ListenSelection, ListenStatus};
 use rollcall_core::limits;
 use rollcall_core::query::{Query, QueryResult};
 use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::Name;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
@@ -50,7 +51,8 @@ pub async fn cluster_listens(
     selection: &ListenSelection,
 ) -> Result<Vec<ListenStatus>, Refusal> {
     let silent = || {
-        let message = "cannot list all listeners: a node did not respond";
+        let message =
+            message!("listeners_incomplete", "cannot list all listeners: a node did not respond");
         Refusal::new(RefusalKind::Unavailable, message)
     };
     let others = ask_all(node, |it| it.roles.session, ListensQuery(selection.clone()));
@@ -61,7 +63,11 @@ pub async fn cluster_listens(
     }
     let limit = limits::CONFIG_LISTED_LISTENS_MAX;
     if merged.0.len() > limit {
-        let message = format!("too many listeners for one response: limit is {limit}");
+        let message = message!(
+            "listeners_too_many",
+            "too many listeners for one response: limit is {limit}",
+            limit
+        );
         return Err(Refusal::new(RefusalKind::TooLarge, message));
     }
     Ok(merged.into_rows())

@@ -9,6 +9,7 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::query::{FailoverRow, contains_ignoring_case};
 use rollcall_meta_core::cluster::NodeRecord;
+use rollcall_protocol::message;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 use rollcall_protocol::nacos::tools;
 
@@ -68,7 +69,11 @@ impl ServiceOrder {
         let found = all.into_iter().find(|it| it.as_str() == text);
         found.ok_or_else(|| ApiError::Parameter {
             name: "sort",
-            why: format!("must be name, health, publishers, subscribers or changed, not {text:?}"),
+            why: message!(
+                "parameter_order",
+                "must be name, health, publishers, subscribers or changed, not {text:?}",
+                text
+            ),
         })
     }
 }

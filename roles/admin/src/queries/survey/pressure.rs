@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 
 use rollcall_cluster::pressure::NodePressure;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::model::names::NodeId;
 
 use crate::node::AdminNode;
@@ -20,7 +22,7 @@ pub struct ClusterPressure {
     /// Empty on a standalone node.
     pub by_node: BTreeMap<NodeId, NodePressure>,
     /// One sentence for each limit of each node.
-    pub notices: Vec<String>,
+    pub notices: Vec<Message>,
 }
 
 impl ClusterPressure {
@@ -33,20 +35,25 @@ impl ClusterPressure {
                 .cluster()
                 .and_then(|cluster| cluster.nodes.into_iter().find(|it| it.id == cluster.node));
             if listed.is_none() {
-                all.add_notices("this node", own);
+                all.add_notices(super::this_node(), own);
             }
             let reports = listed.map(|it| (it, Ok(own))).into_iter().chain(others.await);
             for (member, report) in reports {
                 if let Ok(report) = report {
                     all.by_node.insert(member.id, report);
-                    all.add_notices(&format!("node {}", member.label()), report);
+                    all.add_notices(message!("node", "node {name}", name = member.label()), report);
                 }
             }
             all
         }
     }
 
-    fn add_notices(&mut self, subject: &str, report: NodePressure) {
-        self.notices.extend(report.phrases().iter().map(|phrase| format!("{subject} {phrase}")));
+    fn add_notices(&mut self, subject: Message, report: NodePressure) {
+        self.notices.extend(
+            report
+                .phrases()
+                .iter()
+                .map(|phrase| message!("pressure", "{subject} {phrase}", subject, phrase)),
+        );
     }
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use rollcall_meta_core::config_store::ConfigEntry;
 use rollcall_protocol::http::parameters::decode_segment;
+use rollcall_protocol::message;
 
 use super::error::ArchiveError;
 use super::memory::{ReaderMemory, check_count};
@@ -34,12 +35,21 @@ impl Apps {
                 continue;
             }
             if line.len() > LINE_BYTES_MAX {
-                let why = format!("line {number} is too long: limit is {LINE_BYTES_MAX} bytes");
+                let why = message!(
+                    "zip_line_too_long",
+                    "line {number} is too long: limit is {limit} bytes",
+                    number,
+                    limit = LINE_BYTES_MAX
+                );
                 return Err(why.into());
             }
             memory.reserve(LINE_OVERHEAD_BYTES + line.len())?;
             let Some((key, app)) = parse_line(line) else {
-                let why = format!("line {number} is not GROUP.DATA_ID.app=APPLICATION");
+                let why = message!(
+                    "zip_app_line",
+                    "line {number} is not GROUP.DATA_ID.app=APPLICATION",
+                    number
+                );
                 return Err(ArchiveError::invalid_item(why));
             };
             apps.insert(key.to_owned(), app);

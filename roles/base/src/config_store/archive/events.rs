@@ -7,6 +7,8 @@ use std::cell::Cell;
 use std::iter::Chain;
 use std::str::Chars;
 
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use yaml_rust2::Event;
 use yaml_rust2::parser::Parser;
 
@@ -43,16 +45,20 @@ impl<'a, 'm> Events<'a, 'm> {
         Self { parser, memory, lookahead, line: 1 }
     }
 
-    pub(super) fn next_event(&mut self) -> Result<Event, String> {
+    pub(super) fn next_event(&mut self) -> Result<Event, Message> {
         let parsed = self.parser.next_token();
         self.memory.check()?;
         if self.lookahead.take() > LOOKAHEAD_CHARS_MAX {
-            return Err(format!(
-                "a value or comment at or after line {} is too long: limit is {LOOKAHEAD_CHARS_MAX} characters",
-                self.line
+            return Err(message!(
+                "zip_value_too_long",
+                "a value or comment at or after line {line} is too long: limit is {limit} characters",
+                line = self.line,
+                limit = LOOKAHEAD_CHARS_MAX
             ));
         }
-        let (event, marker) = parsed.map_err(|error| format!("invalid YAML: {error}"))?;
+        let (event, marker) = parsed.map_err(|error| {
+            message!("zip_invalid_yaml", "invalid YAML: {error}", error = error.to_string())
+        })?;
         self.line = marker.line();
         if let Event::Scalar(_, _, anchor, tag)
         | Event::SequenceStart(anchor, tag)
@@ -60,10 +66,18 @@ impl<'a, 'm> Events<'a, 'm> {
         {
             // The parser keeps the name of every anchor.
             if *anchor != 0 {
-                return Err(format!("the anchor at line {} is not supported", self.line));
+                return Err(message!(
+                    "zip_anchor",
+                    "the anchor at line {line} is not supported",
+                    line = self.line
+                ));
             }
             if tag.as_ref().is_some_and(|it| it.handle.len() > TAG_PREFIX_BYTES_MAX) {
-                return Err(format!("the tag at line {} is not supported", self.line));
+                return Err(message!(
+                    "zip_tag",
+                    "the tag at line {line} is not supported",
+                    line = self.line
+                ));
             }
         }
         Ok(event)

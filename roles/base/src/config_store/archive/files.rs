@@ -6,6 +6,8 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use rollcall_core::limits;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use zip::ZipArchive;
 
 use super::{Source, paths};
@@ -17,7 +19,7 @@ pub(crate) trait FileSet {
     /// The size of a file, which may be false.
     fn stated_bytes(&self, index: usize) -> u64;
 
-    fn open(&mut self, index: usize) -> Result<Box<dyn Read + '_>, String>;
+    fn open(&mut self, index: usize) -> Result<Box<dyn Read + '_>, Message>;
 }
 
 pub(crate) struct ZippedFiles<'a>(ZipArchive<&'a mut dyn Source>);
@@ -29,17 +31,23 @@ pub(crate) struct FolderFiles {
 }
 
 impl<'a> ZippedFiles<'a> {
-    pub(crate) fn new(source: &'a mut dyn Source) -> Result<Self, String> {
+    pub(crate) fn new(source: &'a mut dyn Source) -> Result<Self, Message> {
         let zip = ZipArchive::new(source);
-        let zip = zip.map_err(|error| format!("it is not a complete zip file ({error})"))?;
+        let zip = zip.map_err(|error| {
+            message!(
+                "zip_incomplete",
+                "it is not a complete zip file ({error})",
+                error = error.to_string()
+            )
+        })?;
         if zip.has_duplicate_names() {
-            return Err("it has several files with the same name".to_owned());
+            return Err(message!("zip_same_names", "it has several files with the same name"));
         }
         // Files that share their data would multiply the time to unpack it.
         let files = (0..zip.len()).filter_map(|index| zip.by_index_data(index).ok());
         let packed_bytes = files.map(|it| it.compressed_size()).fold(0, u64::saturating_add);
         if packed_bytes > zip.central_directory_start() {
-            return Err("its files overlap".to_owned());
+            return Err(message!("zip_overlap", "its files overlap"));
         }
         Ok(Self(zip))
     }
@@ -55,23 +63,35 @@ impl FileSet for ZippedFiles<'_> {
         self.0.by_index_data(index).map_or(0, |it| it.size())
     }
 
-    fn open(&mut self, index: usize) -> Result<Box<dyn Read + '_>, String> {
-        let file = self.0.by_index(index).map_err(|it| format!("cannot unpack the file: {it}"))?;
+    fn open(&mut self, index: usize) -> Result<Box<dyn Read + '_>, Message> {
+        let file = self.0.by_index(index).map_err(|error| {
+            message!(
+                "zip_cannot_unpack",
+                "cannot unpack the file: {error}",
+                error = error.to_string()
+            )
+        })?;
         if file.is_symlink() {
-            return Err("the file is a symbolic link".to_owned());
+            return Err(message!("zip_link", "the file is a symbolic link"));
         }
         Ok(Box::new(file))
     }
 }
 
 impl FolderFiles {
-    pub(crate) fn list(root: &Path) -> Result<Self, String> {
+    pub(crate) fn list(root: &Path) -> Result<Self, Message> {
         let name = root.file_name().and_then(|it| it.to_str());
         let top = name.filter(|it| paths::is_usual_group(it)).unwrap_or_default();
         let (mut folders, mut files) = (vec![(PathBuf::from(top), root.to_owned())], Vec::new());
         while let Some((prefix, folder)) = folders.pop() {
-            let unreadable =
-                |error: io::Error| format!("cannot list {}: {error}", folder.display());
+            let unreadable = |error: io::Error| {
+                message!(
+                    "folder_unlisted",
+                    "cannot list {folder}: {error}",
+                    folder = folder.to_string_lossy(),
+                    error = error.to_string()
+                )
+            };
             for item in fs::read_dir(&folder).map_err(unreadable)? {
                 let item = item.map_err(unreadable)?;
                 let (name, path) = (prefix.join(item.file_name()), item.path());
@@ -85,7 +105,11 @@ impl FolderFiles {
                 }
                 let limit = 2 * limits::CONFIG_ENTRIES_MAX;
                 if files.len() + folders.len() > limit {
-                    return Err(format!("it has too many files: limit is {limit}"));
+                    return Err(message!(
+                        "zip_file_limit",
+                        "it has too many files: limit is {limit}",
+                        limit
+                    ));
                 }
             }
         }
@@ -103,12 +127,14 @@ impl FileSet for FolderFiles {
         fs::metadata(&self.files[index].1).map_or(0, |it| it.len())
     }
 
-    fn open(&mut self, index: usize) -> Result<Box<dyn Read + '_>, String> {
+    fn open(&mut self, index: usize) -> Result<Box<dyn Read + '_>, Message> {
         let path = &self.files[index].1;
         // Opening a named pipe would block.
         if !path.is_file() {
-            return Err("it is not a regular file, or a link to one".to_owned());
+            return Err(message!("file_irregular", "it is not a regular file, or a link to one"));
         }
-        Ok(Box::new(File::open(path).map_err(|it| format!("cannot read the file: {it}"))?))
+        Ok(Box::new(File::open(path).map_err(|error| {
+            message!("file_unreadable", "cannot read the file: {error}", error = error.to_string())
+        })?))
     }
 }

@@ -1,6 +1,8 @@
 //! Finds the export within an archive, which people may have unpacked and zipped again.
 
 use super::paths::{self, APP_METADATA, SYSTEM_FOLDER, YAML_METADATA};
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 /// A path is split into at most this many parts, because each takes memory.
 const DEPTH_MAX: usize = 16;
@@ -69,7 +71,7 @@ impl Layout {
     pub(super) fn of(
         names: impl Iterator<Item = impl AsRef<str>>,
         is_listed: impl Fn(&str, &str) -> bool,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Message> {
         let files: Vec<_> = names
             .enumerate()
             .filter_map(|(index, name)| ArchivedFile::new(index, name.as_ref(), &is_listed))
@@ -85,15 +87,16 @@ impl Layout {
 }
 
 /// The folder of the metadata. Without metadata, it is the folder that holds the groups.
-fn root(files: &[ArchivedFile]) -> Result<&[String], String> {
+fn root(files: &[ArchivedFile]) -> Result<&[String], Message> {
     let mut metadata = files.iter().filter(|file| file.is_metadata());
     if let Some(first) = metadata.next() {
         return match metadata.find(|other| other.folder() != first.folder()) {
             None => Ok(first.folder()),
-            Some(other) => Err(format!(
-                "it holds several exports ({:.512} and {:.512}); zip and import each one separately",
-                first.name(),
-                other.name()
+            Some(other) => Err(message!(
+                "zip_several_exports",
+                "it holds several exports ({first} and {other}); zip and import each one separately",
+                first = format_args!("{:.512}", first.name()),
+                other = format_args!("{:.512}", other.name())
             )),
         };
     }

@@ -3,6 +3,8 @@
 use std::cell::{Cell, RefCell};
 
 use rollcall_core::limits;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 /// Begins each record of a zip file's directory.
 const RECORD_SIGNATURE: &[u8] = b"PK\x01\x02";
@@ -23,10 +25,14 @@ pub fn directory_memory_bytes(zip: &[u8]) -> usize {
 }
 
 /// Refuses metadata about more entries than the store can hold.
-pub(super) fn check_count(entries: usize) -> Result<(), String> {
+pub(super) fn check_count(entries: usize) -> Result<(), Message> {
     match entries <= limits::CONFIG_ENTRIES_MAX {
         true => Ok(()),
-        false => Err(format!("it lists too many entries: limit is {}", limits::CONFIG_ENTRIES_MAX)),
+        false => Err(message!(
+            "zip_listed_limit",
+            "it lists too many entries: limit is {limit}",
+            limit = limits::CONFIG_ENTRIES_MAX
+        )),
     }
 }
 
@@ -41,15 +47,17 @@ impl<'a> ReaderMemory<'a> {
         Self { reserve: RefCell::new(reserve), is_refused: Cell::new(false) }
     }
 
-    pub(super) fn reserve(&self, bytes: usize) -> Result<(), String> {
+    pub(super) fn reserve(&self, bytes: usize) -> Result<(), Message> {
         self.is_refused.set(self.is_refused.get() || !(self.reserve.borrow_mut())(bytes));
         self.check()
     }
 
     /// Fails if memory has been refused.
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(super) fn check(&self) -> Result<(), Message> {
         match self.is_refused.get() {
-            true => Err("there is not enough memory to unpack it".to_owned()),
+            true => {
+                Err(message!("file_memory_to_unpack", "there is not enough memory to unpack it"))
+            }
             false => Ok(()),
         }
     }

@@ -3,6 +3,8 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 use yaml_rust2::Event;
 use yaml_rust2::scanner::TScalarStyle;
 
@@ -68,7 +70,11 @@ impl Metadata {
             let Item { line, mut fields, mut dropped } = item;
             let mut take = |name| fields.remove(name);
             let (Some(group), Some(data_id)) = (take("group"), take("dataId")) else {
-                let why = format!("the item at line {line} lacks group or dataId");
+                let why = message!(
+                    "zip_item_incomplete",
+                    "the item at line {line} lacks group or dataId",
+                    line
+                );
                 return Err(ArchiveError::invalid_item(why));
             };
             let (kind, app, description) = (take("type"), take("appName"), take("desc"));
@@ -97,11 +103,11 @@ struct ItemReader<'a, 'm> {
 }
 
 impl ItemReader<'_, '_> {
-    fn expected(&self, what: &str) -> String {
-        format!("expected {what} at line {}", self.events.line)
+    fn expected(&self, what: Message) -> Message {
+        message!("zip_expected", "expected {what} at line {line}", what, line = self.events.line)
     }
 
-    fn open_list(&mut self) -> Result<(), String> {
+    fn open_list(&mut self) -> Result<(), Message> {
         let steps: [fn(&Event) -> bool; 5] = [
             |it| matches!(it, Event::StreamStart),
             |it| matches!(it, Event::DocumentStart),
@@ -109,19 +115,19 @@ impl ItemReader<'_, '_> {
             |it| matches!(it, Event::Scalar(key, ..) if key == "metadata"),
             |it| matches!(it, Event::SequenceStart(..)),
         ];
-        self.expect_all(&steps, "`metadata:` and a list")
+        self.expect_all(&steps, message!("zip_metadata_list", "`metadata:` and a list"))
     }
 
-    fn close(&mut self) -> Result<(), String> {
+    fn close(&mut self) -> Result<(), Message> {
         let steps: [fn(&Event) -> bool; 3] = [
             |it| matches!(it, Event::MappingEnd),
             |it| matches!(it, Event::DocumentEnd),
             |it| matches!(it, Event::StreamEnd),
         ];
-        self.expect_all(&steps, "the end of the file")
+        self.expect_all(&steps, message!("zip_file_end", "the end of the file"))
     }
 
-    fn expect_all(&mut self, steps: &[fn(&Event) -> bool], what: &str) -> Result<(), String> {
+    fn expect_all(&mut self, steps: &[fn(&Event) -> bool], what: Message) -> Result<(), Message> {
         for is_expected in steps {
             if !is_expected(&self.events.next_event()?) {
                 return Err(self.expected(what));
@@ -130,11 +136,13 @@ impl ItemReader<'_, '_> {
         Ok(())
     }
 
-    fn next_item(&mut self) -> Result<Option<Item>, String> {
+    fn next_item(&mut self) -> Result<Option<Item>, Message> {
         match self.events.next_event()? {
             Event::SequenceEnd => return Ok(None),
             Event::MappingStart(..) => {}
-            _ => return Err(self.expected("an item with dataId and group")),
+            _ => {
+                return Err(self.expected(message!("zip_an_item", "an item with dataId and group")));
+            }
         }
         let mut item =
             Item { line: self.events.line, fields: BTreeMap::new(), dropped: Vec::new() };
@@ -143,10 +151,14 @@ impl ItemReader<'_, '_> {
             let name = match self.events.next_event()? {
                 Event::MappingEnd => return Ok(Some(item)),
                 Event::Scalar(name, ..) => name,
-                _ => return Err(self.expected("the name of a field")),
+                _ => return Err(self.expected(message!("zip_field_name", "the name of a field"))),
             };
             let Event::Scalar(value, style, _, tag) = self.events.next_event()? else {
-                return Err(self.expected(&format!("text as the value of {name:.64}")));
+                return Err(self.expected(message!(
+                    "zip_field_text",
+                    "text as the value of {name}",
+                    name = format_args!("{name:.64}")
+                )));
             };
             self.memory.reserve(FIELD_OVERHEAD_BYTES + name.len() + value.len())?;
             // The parser's strings have spare capacity.
@@ -159,9 +171,11 @@ impl ItemReader<'_, '_> {
                 item.fields.insert(name, value);
             }
         }
-        Err(format!(
-            "the item at line {} has too many fields: limit is {ITEM_FIELDS_MAX}",
-            item.line
+        Err(message!(
+            "zip_field_limit",
+            "the item at line {line} has too many fields: limit is {limit}",
+            line = item.line,
+            limit = ITEM_FIELDS_MAX
         ))
     }
 }

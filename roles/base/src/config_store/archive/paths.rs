@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use rollcall_meta_core::config_store::ConfigKey;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 use crate::config_store::kind::{has_extension, known_kind};
 
@@ -90,7 +92,7 @@ pub(super) fn is_usual_group(folder: &str) -> bool {
 }
 
 /// What a file among others is, unless it is a config entry.
-pub(crate) fn other_than_config(name: &str) -> Option<&'static str> {
+pub(crate) fn other_than_config(name: &str) -> Option<Message> {
     let (stem, extension) = name.rsplit_once('.').unwrap_or((name, ""));
     let is_notice = is_any_of(stem, &["README", "LICENSE", "CHANGELOG"])
         && is_any_of(extension, &["", "txt", "rst", "adoc"]);
@@ -107,18 +109,25 @@ pub(crate) fn other_than_config(name: &str) -> Option<&'static str> {
         || name.ends_with("Zone.Identifier")
         || is_system_file(name);
     let kinds = [
-        (name.starts_with('.'), "a hidden file"),
-        (is_leftover, "left by an editor or another program"),
-        (is_notice || has_extension(name, "md"), "a documentation file"),
-        (has_extension(name, "sql"), "a SQL script"),
-        (has_extension(name, "zip"), "a zip file"),
+        (name.starts_with('.'), message!("zip_kind_hidden", "a hidden file")),
+        (is_leftover, message!("zip_kind_leftover", "left by an editor or another program")),
+        (
+            is_notice || has_extension(name, "md"),
+            message!("zip_kind_documentation", "a documentation file"),
+        ),
+        (has_extension(name, "sql"), message!("zip_kind_script", "a SQL script")),
+        (has_extension(name, "zip"), message!("zip_kind_zip", "a zip file")),
     ];
     kinds.into_iter().find_map(|(is_kind, kind)| is_kind.then_some(kind))
 }
 
 /// The remark about a file of such a kind.
-pub(crate) fn ignored_remark(kind: &str) -> String {
-    format!("ignored, because it is {kind}; to import it, choose only that file")
+pub(crate) fn ignored_remark(kind: Message) -> Message {
+    message!(
+        "zip_file_ignored",
+        "ignored, because it is {kind}; to import it, choose only that file",
+        kind
+    )
 }
 
 /// Stands in for a name in a table, to save memory.

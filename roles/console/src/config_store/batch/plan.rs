@@ -2,13 +2,14 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use rollcall_admin::config_store::ScopedConfigs;
 use rollcall_admin::config_store::import::{self, CheckedImport, Consent};
-use rollcall_admin::config_store::sdk_size;
+use rollcall_admin::config_store::{ScopedConfigs, sdk_size};
 use rollcall_admin::operations::settings;
 use rollcall_base::admin_api::import_report::{ImportAction, ImportReport};
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::namespaces;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 use super::{BatchFields, EntryBatch};
 use crate::PageContext;
@@ -19,7 +20,7 @@ pub(super) struct BatchPlan {
     pub(super) batch: EntryBatch,
     pub(super) checked: CheckedImport,
     /// Why the batch cannot be stored.
-    pub(super) obstacles: Vec<String>,
+    pub(super) obstacles: Vec<Message>,
     pub(super) checksum: String,
 }
 
@@ -49,11 +50,14 @@ impl BatchPlan {
     /// Checks that the batch can be stored, and that the user has seen this plan.
     pub(super) fn check_reviewed(&self, checksum: &str) -> Result<(), ApiError> {
         let why = match self.obstacles.first() {
-            Some(why) => why,
+            Some(why) => why.clone(),
             None if checksum == self.checksum => return Ok(()),
-            None => "the entries have changed since the preview; check the new one",
+            None => message!(
+                "batch_changed",
+                "the entries have changed since the preview; check the new one"
+            ),
         };
-        Err(ApiError::Conflict { why: why.to_owned() })
+        Err(ApiError::Conflict { why })
     }
 }
 
@@ -70,22 +74,31 @@ fn keep_new_namespaces(context: &PageContext<'_>, batch: &mut EntryBatch) -> Res
         .drain(..)
         .filter(|(id, _)| !(context.sees_namespace(id) && namespaces::is_created(&settings, id)));
     batch.warnings.extend(new.map(|(id, _)| {
-        format!("namespace {id} gets no display name, because you may not create namespaces")
+        message!(
+            "batch_no_display_name",
+            "namespace {id} gets no display name, because you may not create namespaces",
+            id
+        )
     }));
     Ok(())
 }
 
-fn obstacles(batch: &EntryBatch, report: &ImportReport, fields: &BatchFields) -> Vec<String> {
+fn obstacles(batch: &EntryBatch, report: &ImportReport, fields: &BatchFields) -> Vec<Message> {
     if batch.entries.is_empty() && batch.namespaces.is_empty() {
-        return vec!["the files have no entry to import".to_owned()];
+        return vec![message!("batch_no_entries", "the files have no entry to import")];
     }
     let mut obstacles = Vec::new();
     if !batch.invalid.is_empty() && !fields.skips_invalid {
-        obstacles.push("some entries are invalid; correct them, or choose to skip them".to_owned());
+        obstacles.push(message!(
+            "batch_invalid",
+            "some entries are invalid; correct them, or choose to skip them"
+        ));
     }
     if report.actions.contains(&ImportAction::Abort) {
-        obstacles
-            .push("some entries exist and differ; choose to keep or to overwrite them".to_owned());
+        obstacles.push(message!(
+            "batch_conflicts",
+            "some entries exist and differ; choose to keep or to overwrite them"
+        ));
     }
     obstacles.extend(report.lack_of_room());
     obstacles

@@ -1,6 +1,6 @@
 //! Shows where the entries of a batch would go, and what they would replace.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use maud::{Markup, Render, html};
@@ -8,15 +8,15 @@ use rollcall_base::admin_api::import_report::ImportAction::{
     self, Abort, Create, Overwrite, Skip, Unchanged,
 };
 use rollcall_core::limits::{self, CONSOLE_PREVIEW_ROWS_MAX as ROWS_MAX};
-use rollcall_meta_core::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
-use rollcall_meta_core::namespaces;
+use rollcall_meta_core::config_store::ConfigEntry;
 
 use super::BatchForm;
 use super::plan::BatchPlan;
 use crate::config_store::comparison::compare;
 use crate::config_store::entry_count;
+use crate::namespace_choice::KnownNamespaces;
 use crate::namespaces::Namespace;
-use crate::texts::{message, sentence, text};
+use crate::texts::{sentence, text, translated};
 use crate::{PageContext, figures};
 
 /// The actions, with the keys of their labels and their styles. Those that need attention are first.
@@ -38,22 +38,24 @@ pub(super) async fn render(form: &BatchForm<'_>, plan: &BatchPlan) -> Markup {
         .iter()
         .map(|(id, info)| sentence!("batch.new_namespace", name = info.name, id = id))
         .collect();
-    let differences = differences(context, plan).await;
+    let (differences, unknown) =
+        (differences(context, plan).await, unknown_namespaces(context, plan));
     html! { div.reviewed {
         h2 { (text("batch.preview")) }
         p.facts.totals { @for (action, label, _) in ACTIONS { @if count(action) > 0 {
             span { b { (figures::count(count(action) as u64)) } " " (text(label)) }
         } } }
-        @for why in &plan.obstacles { p.notice role="alert" { (sentence!("batch.obstacle", why = message(why))) } }
-        (list("warnings", text("batch.invalid"), batch.invalid.iter().map(message)))
-        (list("warnings", text("batch.warnings"), batch.warnings.iter().map(message)))
+        @for why in &plan.obstacles { p.notice role="alert" { (sentence!("batch.obstacle", why = translated(why))) } }
+        @for warning in &unknown { (warning) }
+        (list("warnings", text("batch.invalid"), batch.invalid.iter().map(translated)))
+        (list("warnings", text("batch.warnings"), batch.warnings.iter().map(translated)))
         (list("remarks", text("batch.new_namespaces"), new_namespaces.iter()))
-        (list("remarks", text("batch.destination"), destinations(context, plan).iter()))
+        (list("remarks", text("batch.destination"), destinations(plan).iter()))
         @if !batch.entries.is_empty() { (table(context, plan)) }
         (differences)
         @if plan.obstacles.is_empty() {
             @if written == 0 && new_namespaces.is_empty() { p.none { (text("batch.nothing_to_change")) } } @else { p.buttons {
-                button.grave[count(Overwrite) > 0] name="reviewed" value=(plan.checksum) formaction=(form.store_path) {
+                button.grave[count(Overwrite) > 0 || !unknown.is_empty()] name="reviewed" value=(plan.checksum) formaction=(form.store_path) {
                     @if written == 0 { (text("batch.create_namespaces")) } @else { (sentence!(form.store_label, entries = entry_count(written))) }
                 }
             } }
@@ -83,21 +85,24 @@ fn omission_notice(rows: usize) -> Markup {
     html! { @if rows > ROWS_MAX { p.soft { (sentence!("batch.showing", shown = ROWS_MAX, total = figures::count(rows as u64))) } } }
 }
 
-/// One line for each group. It points out an unknown namespace, which may be a display name or a typing error.
-fn destinations(context: &PageContext<'_>, plan: &BatchPlan) -> Vec<Markup> {
+/// One line for each group.
+fn destinations(plan: &BatchPlan) -> Vec<Markup> {
     let mut counts = BTreeMap::<_, usize>::new();
     for key in plan.batch.entries.iter().map(|it| it.key()) {
         *counts.entry((key.namespace(), key.group())).or_default() += 1;
     }
     let lines = counts.into_iter().map(|((id, group), count)| {
-        let is_known = id == DEFAULT_NAMESPACE
-            || context.configs.has_namespace(id)
-            || namespaces::is_created(&context.node.meta(), id)
-            || plan.batch.namespaces.iter().any(|(it, _)| it == id);
-        let key = if is_known { "batch.destination_known" } else { "batch.destination_unknown" };
-        sentence!(key, entries = entry_count(count), group = group, id = id)
+        sentence!("batch.destination_known", entries = entry_count(count), group = group, id = id)
     });
     lines.collect()
+}
+
+/// The warnings about ids that may be display names or typing errors.
+fn unknown_namespaces(context: &PageContext<'_>, plan: &BatchPlan) -> Vec<Markup> {
+    let known = KnownNamespaces::of_entries(context)
+        .with(plan.batch.namespaces.iter().map(|it| it.0.clone()));
+    let ids = BTreeSet::from_iter(plan.batch.entries.iter().map(|it| it.key().namespace()));
+    ids.into_iter().take(ROWS_MAX).filter_map(|id| known.warning(id)).collect()
 }
 
 fn table(context: &PageContext<'_>, plan: &BatchPlan) -> Markup {

@@ -149,7 +149,7 @@ impl ConfigStoreHandler {
         self.auth.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
         let status = StatusCode::BAD_REQUEST;
         Some(match request.call.version() {
-            ApiVersion::V1 => text_response(status, refusal.message),
+            ApiVersion::V1 => text_response(status, String::from(refusal.message)),
             _ => coded_response(status, (10_000, "parameter missing"), Some(&refusal.message)),
         })
     }

@@ -2,6 +2,7 @@
 
 use rollcall_core::access::Caller;
 use rollcall_meta_core::auth::Permission;
+use rollcall_protocol::message::ToMessage;
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::nacos::service_info::{self, NacosHost};
 use rollcall_protocol::nacos::{Instance, NacosService};
@@ -24,7 +25,8 @@ fn naming(service: &NacosService, permission: &str) -> impl Fn(Refusal) -> Refus
             let NacosService { group, name, .. } = service;
             refusal.message = format!(
                 "the endpoints need --{permission} for {name} in the group {group}: {refusal}"
-            );
+            )
+            .into_message();
         }
         refusal
     }

@@ -4,6 +4,7 @@ use rollcall_base::messages::catalog::{CatalogQuery, NamespaceChange, ToolError,
 use rollcall_core::access::check_name;
 use rollcall_io::host;
 use rollcall_io::http::HttpResponse;
+use rollcall_protocol::message::Message;
 use rollcall_protocol::nacos::Form;
 use rollcall_protocol::nacos::tools::ToolApi;
 use rollcall_protocol::nacos::tools::namespaces::{NamespaceInfo, new_id};
@@ -88,6 +89,6 @@ fn info(form: &Form, name_parameter: &str) -> Result<NamespaceInfo, ToolError> {
     NamespaceInfo::new(name, form.raw("namespaceDesc")).map_err(invalid)
 }
 
-fn invalid(message: String) -> ToolError {
+fn invalid(message: Message) -> ToolError {
     ToolErrorCode::InvalidNamespace.error(message)
 }

@@ -57,7 +57,7 @@ fn a_deletion_removes_only_what_was_previewed_and_can_be_rolled_back() {
     let fields = with_checksums(&selection, &preview);
     assert_page(&writer.submits(DELETE, &selection, &[]), 400, "preview the entries");
     let forbidden = format!("{fields}&seen=0+public/DEFAULT_GROUP/kept");
-    assert_page(&writer.submits(DELETE, &forbidden, &[]), 403, "--write-config");
+    assert_page(&writer.submits(DELETE, &forbidden, &[]), 403, "the permission to write");
     admin.succeeds("config set c new", b"");
     admin.succeeds("config set d old --description theirs", b"");
     admin.succeeds("config gray start e gray --tag t", b"");

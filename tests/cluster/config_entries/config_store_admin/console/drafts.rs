@@ -107,7 +107,7 @@ fn a_proposer_cannot_publish_and_only_reviewers_see_the_draft() {
     assert_eq!(admin.succeeds("config get shop", b""), "first");
     assert_lacks(&ann.opens(LIST), &["Review…"]);
     assert_page(&ann.decides("withdraw", ""), 303, "");
-    assert_page(&bob.opens(DRAFT), 404, "no draft of ann");
+    assert_page(&bob.opens(DRAFT), 200, "Withdrawn by <b>ann</b>");
     assert!(!node.log().concat().contains("hunter2"));
 }
 

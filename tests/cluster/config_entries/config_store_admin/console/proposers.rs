@@ -47,12 +47,20 @@ fn a_role_gets_the_permission_from_a_command_or_the_console() {
     admin.succeeds("access add-role team --propose-config a --permission p:dev:*:*", b"");
     admin.warns("access bind ann team", b"", "propose drafts for the config entries a, *#@#dev");
     let grant = |kind: &str| {
-        let fields = format!("role=team&namespace=shop&group=*&kind={kind}&name=*&access=p");
+        let fields = format!(
+            "role=team&otherNamespace=shop&confirmedNamespace=shop&group=*&kind={kind}&name=*&access=p"
+        );
         admin.submits("/console/roles/grant", &fields, &[])
     };
 
     assert_page(&grant("naming"), 400, "only config entries have drafts");
-    assert_page(&grant("*"), 200, "may now propose drafts for the config entries *#@#shop");
+    let granted = grant("*");
+    let result = admin.opens(granted.header("location").expect("a redirect"));
+    assert_page(
+        &result,
+        200,
+        "may now propose drafts for the config entries * (namespace shop, group *)",
+    );
 
     assert_page(&admin.opens("/console/role?role=team"), 200, "<td>Propose drafts</td>");
     let page = admin.opens("/console/user?user=ann");

@@ -1,6 +1,7 @@
 //! What dump programs write: whole, aborted, with their messages, and for other databases.
 
 use md5::{Digest, Md5};
+use rollcall_protocol::message::ToMessage;
 
 use super::{INSERT, outcome, read};
 
@@ -19,8 +20,10 @@ const ROWS: &str = "$I ('a', 'G', '1'),('b', 'G', '2');\nINSERT INTO users VALUE
 /// The warnings, or else the error.
 fn remarks(script: &str) -> String {
     match read(&mut script.replace("$I", INSERT).as_bytes(), &mut |_| true) {
-        Ok(dump) => dump.warnings.iter().map(|it| format!("warning: {it}\n")).collect(),
-        Err(error) => format!("error: {error}"),
+        Ok(dump) => {
+            dump.warnings.iter().map(|it| format!("warning: {}\n", it.to_message())).collect()
+        }
+        Err(error) => format!("error: {}", error.to_message()),
     }
 }
 
@@ -149,7 +152,7 @@ fn text_that_is_not_for_mysql_is_named_in_any_encoding() {
         for mut bytes in [script.as_bytes(), &utf16] {
             let error = read(&mut bytes, &mut |_| true).err().expect(text);
 
-            assert!(error.is_dump && error.why.contains(why), "{text}: {error}");
+            assert!(error.is_dump && error.why.contains(why), "{text}: {error:?}");
         }
     }
     assert_eq!(remarks("-- mysqldump: notes\n$I ('a', 'G', '/mysql: 1');"), "");

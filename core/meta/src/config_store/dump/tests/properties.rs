@@ -101,7 +101,7 @@ proptest! {
         };
 
         let dump = read(&mut &bytes[..], &mut |_| true)
-            .map_err(|error| TestCaseError::fail(error.to_string()))?;
+            .map_err(|error| TestCaseError::fail(format!("{error:?}")))?;
 
         let text = |value: &SqlValue| value.as_deref().unwrap_or("NULL").to_owned();
         let mut rows = Vec::from_iter(dump.configs.iter().map(|it| (text(&it.key[2]), text(&it.content))));

@@ -13,6 +13,7 @@ use std::hash::RandomState;
 use std::time::Instant;
 
 use rollcall_core::limits;
+use rollcall_protocol::message;
 
 use self::cursor::Cursor;
 use self::nodes::{Content, Node};
@@ -66,7 +67,10 @@ impl<'a> Checker<'a> {
     fn documents(&mut self) -> Result<(), Finding> {
         self.cursor.skip_gap()?;
         if self.cursor.is_at_marker("...") {
-            return Err(self.cursor.broken("\"...\" ends a document, but none has begun"));
+            return Err(self.cursor.broken(message!(
+                "yaml_document_end",
+                "\"...\" ends a document, but none has begun"
+            )));
         }
         loop {
             self.anchors.clear();
@@ -81,9 +85,10 @@ impl<'a> Checker<'a> {
                 return Ok(());
             }
             if !self.cursor.eat_marker("---") {
-                return Err(self.cursor.broken(
-                    "this text is outside the document; check its indentation and the lines above",
-                ));
+                return Err(self.cursor.broken(message!(
+                    "yaml_outside",
+                    "this text is outside the document; check its indentation and the lines above"
+                )));
             }
         }
     }
@@ -104,7 +109,10 @@ impl<'a> Checker<'a> {
                 _ => !name.is_empty() && (rest.is_empty() || rest.starts_with(' ')),
             };
             if !is_valid {
-                return Err(self.cursor.broken("a line that begins with % must be a directive"));
+                return Err(self.cursor.broken(message!(
+                    "yaml_directive",
+                    "a line that begins with % must be a directive"
+                )));
             }
             self.cursor.skip_gap()?;
         }
@@ -174,7 +182,9 @@ impl<'a> Checker<'a> {
                 continue;
             }
             if has_entry && !is_aligned_with_key {
-                return Err(self.cursor.broken("expected \"- \" before an item of the list"));
+                return Err(self
+                    .cursor
+                    .broken(message!("yaml_item", "expected \"- \" before an item of the list")));
             }
             return Ok(Node::Sequence { has_only_mappings });
         }
@@ -197,7 +207,8 @@ impl<'a> Checker<'a> {
                     let properties = self.properties(context)?;
                     let content = self.content(properties, context)?;
                     if !self.eat_colon(start, context)? {
-                        return Err(start.broken("expected a key, a colon and a space"));
+                        return Err(start
+                            .broken(message!("yaml_key", "expected a key, a colon and a space")));
                     }
                     self.node(properties, content, start)?
                 }
@@ -228,12 +239,21 @@ impl<'a> Checker<'a> {
         }
         if !cursor.is_first_on_line() {
             return Err(cursor.broken(match cursor.peek() {
-                ':' => "unexpected colon; check the indentation, or put the value in quotes",
-                _ => "unexpected text after the value; put the whole value in quotes",
+                ':' => message!(
+                    "yaml_colon",
+                    "unexpected colon; check the indentation, or put the value in quotes"
+                ),
+                _ => message!(
+                    "yaml_trailing_text",
+                    "unexpected text after the value; put the whole value in quotes"
+                ),
             }));
         }
         if cursor.column() > column {
-            return Err(cursor.broken("the indentation does not match the lines above"));
+            return Err(cursor.broken(message!(
+                "yaml_indentation",
+                "the indentation does not match the lines above"
+            )));
         }
         Ok(cursor.column() == column)
     }
@@ -249,7 +269,11 @@ impl<'a> Checker<'a> {
                 return Ok(if open == '{' { Node::Mapping } else { sequence });
             }
             if self.cursor.is_at_document_end() {
-                return Err(opening.broken(&format!("this {open} is not closed")));
+                return Err(opening.broken(message!(
+                    "yaml_unclosed",
+                    "this {open} is not closed",
+                    open
+                )));
             }
             let start = self.cursor;
             let is_explicit = self.cursor.eat('?');
@@ -271,8 +295,14 @@ impl<'a> Checker<'a> {
             self.cursor.skip_gap()?;
             if !self.cursor.eat(',') && self.cursor.peek() != close && !self.cursor.is_at_end() {
                 let line = opening.line();
-                let why = format!("expected a comma, or the {close} for the {open} in line {line}");
-                return Err(self.cursor.broken(&why));
+                let why = message!(
+                    "yaml_comma",
+                    "expected a comma, or the {close} for the {open} in line {line}",
+                    close,
+                    open,
+                    line
+                );
+                return Err(self.cursor.broken(why));
             }
         }
     }
@@ -298,7 +328,13 @@ impl<'a> Checker<'a> {
             '*' => {
                 let name = self.anchor_name('*')?;
                 let node = self.anchors.get(name).copied();
-                let unknown = || self.cursor.broken(&format!("no anchor &{name} precedes *{name}"));
+                let unknown = || {
+                    self.cursor.broken(message!(
+                        "yaml_no_anchor",
+                        "no anchor &{name} precedes *{name}",
+                        name
+                    ))
+                };
                 Content::Alias(node.ok_or_else(unknown)?)
             }
             _ if own != Properties::default() && self.cursor.is_at_indicator(':') => {
@@ -347,8 +383,12 @@ impl<'a> Checker<'a> {
         self.cursor.eat(sign);
         let name = self.cursor.take_while(|it| !cursor::is_blank(it) && !":,[]{}/.*&".contains(it));
         if name.is_empty() || "[{/.*&".contains(self.cursor.peek()) {
-            let why = format!("{sign} needs the name of an anchor; put other values in quotes");
-            return Err(self.cursor.broken(&why));
+            let why = message!(
+                "yaml_anchor_name",
+                "{sign} needs the name of an anchor; put other values in quotes",
+                sign
+            );
+            return Err(self.cursor.broken(why));
         }
         Ok(name)
     }
@@ -358,8 +398,12 @@ impl<'a> Checker<'a> {
         read: impl FnOnce(&mut Self) -> Result<Node, Finding>,
     ) -> Result<Content, Finding> {
         if self.depth == SNAKEYAML_DEPTH_MAX {
-            let why = format!("Spring Boot reads at most {SNAKEYAML_DEPTH_MAX} levels of nesting");
-            return Err(self.cursor.broken(&why));
+            let why = message!(
+                "yaml_depth",
+                "Spring Boot reads at most {limit} levels of nesting",
+                limit = SNAKEYAML_DEPTH_MAX
+            );
+            return Err(self.cursor.broken(why));
         }
         self.depth += 1;
         let node = read(self)?;
@@ -378,10 +422,12 @@ impl<'a> Checker<'a> {
             return Err(Finding::Unchecked);
         }
         if matches!(content, Content::Alias(_)) && properties != Properties::default() {
-            return Err(start.broken("an alias cannot have an anchor or a tag"));
+            return Err(
+                start.broken(message!("yaml_alias", "an alias cannot have an anchor or a tag"))
+            );
         }
         let node = content.resolve(properties.tag, &self.hasher);
-        let node = node.map_err(|why| start.broken(&why))?;
+        let node = node.map_err(|why| start.broken(why))?;
         self.anchors.extend(properties.anchor.map(|name| (name, node)));
         Ok(node)
     }
@@ -390,7 +436,10 @@ impl<'a> Checker<'a> {
 impl Properties<'_> {
     fn and(self, other: Self, at: Cursor<'_>) -> Result<Self, Finding> {
         if self.anchor.and(other.anchor).or(self.tag.and(other.tag)).is_some() {
-            return Err(at.broken("a value has two anchors or two tags; put it in quotes"));
+            return Err(at.broken(message!(
+                "yaml_two_anchors",
+                "a value has two anchors or two tags; put it in quotes"
+            )));
         }
         Ok(Self { anchor: self.anchor.or(other.anchor), tag: self.tag.or(other.tag) })
     }

@@ -58,7 +58,7 @@ proptest! {
         entries in entries(),
         format in select(&[ExportFormat::V1, ExportFormat::V2]),
     ) {
-        let export = read(Cursor::new(exported(&entries, format)), "dev").map_err(TestCaseError::fail)?;
+        let export = read(Cursor::new(exported(&entries, format)), "dev").map_err(|why| TestCaseError::fail(why.to_string()))?;
 
         prop_assert_eq!(&export.invalid, &[""; 0]);
         prop_assert_eq!(kept(&export.entries, format), kept(&entries, format));

@@ -1,6 +1,8 @@
 //! A position in a YAML text, with the rules for spaces, comments and line breaks.
 
 use rollcall_protocol::encoding::saved_text::BYTE_ORDER_MARK;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 use crate::operations::config_checks::syntax::{Finding, broken_at};
 
@@ -36,11 +38,15 @@ impl<'a> Cursor<'a> {
         let Some((offset, letter)) = text.char_indices().find(|it| is_forbidden(it.1)) else {
             return Ok(cursor);
         };
-        let why = format!("the invisible character U+{:04X} is not allowed", u32::from(letter));
-        Err(Self { offset, ..cursor }.broken(&why))
+        let why = message!(
+            "yaml_invisible",
+            "the invisible character U+{code} is not allowed",
+            code = format_args!("{:04X}", u32::from(letter))
+        );
+        Err(Self { offset, ..cursor }.broken(why))
     }
 
-    pub(super) fn broken(&self, why: &str) -> Finding {
+    pub(super) fn broken(&self, why: Message) -> Finding {
         broken_at(self.line(), why)
     }
 
@@ -155,7 +161,7 @@ impl<'a> Cursor<'a> {
     pub(super) fn skip_spaces(&mut self) -> Result<(), Finding> {
         self.take_while(|it| it == ' ');
         match self.peek() {
-            '\t' => Err(self.broken("a tab is not allowed here; use spaces")),
+            '\t' => Err(self.broken(message!("yaml_tab", "a tab is not allowed here; use spaces"))),
             _ => Ok(()),
         }
     }

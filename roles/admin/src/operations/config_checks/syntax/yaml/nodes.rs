@@ -5,6 +5,8 @@ use std::hash::{BuildHasher, RandomState};
 
 use super::cursor::{Cursor, is_line_end};
 use crate::operations::config_checks::syntax::Finding;
+use rollcall_protocol::message;
+use rollcall_protocol::message::Message;
 
 /// A node as it is written, before its tag applies.
 pub(super) enum Content {
@@ -45,14 +47,18 @@ impl Content {
     }
 
     /// The node, or why the tag does not apply.
-    pub(super) fn resolve(&self, tag: Option<&str>, hasher: &RandomState) -> Result<Node, String> {
+    pub(super) fn resolve(&self, tag: Option<&str>, hasher: &RandomState) -> Result<Node, Message> {
         let scalar = |value: Value<'_>| Node::Scalar { hash: hasher.hash_one(value) };
         let Some(tag) = tag.filter(|it| *it != "!") else {
             return Ok(match self {
                 Self::Plain(text) if text == "<<" => Node::MergeKey,
                 // SnakeYAML takes this for a number, and then finds no digit.
                 Self::Plain(text) if text.trim_end_matches('_') == "." && text != "." => {
-                    return Err(format!("the value {text} needs quotes"));
+                    return Err(message!(
+                        "yaml_needs_quotes",
+                        "the value {text} needs quotes",
+                        text
+                    ));
                 }
                 Self::Plain(text) => scalar(implied(text)),
                 Self::Text(text) => scalar(Value::Text(text)),
@@ -61,7 +67,11 @@ impl Content {
         };
         let long_name = || tag.strip_prefix("!<tag:yaml.org,2002:")?.strip_suffix('>');
         let name = tag.strip_prefix("!!").or_else(long_name).ok_or_else(|| {
-            format!("Spring Boot has no tag {tag}; a value that begins with ! needs quotes")
+            message!(
+                "yaml_unknown_tag",
+                "Spring Boot has no tag {tag}; a value that begins with ! needs quotes",
+                tag
+            )
         })?;
         let node = match (self, name) {
             (Self::Plain(_) | Self::Text(_), "merge") => Some(Node::MergeKey),
@@ -74,7 +84,9 @@ impl Content {
             ) => Some(*node),
             _ => None,
         };
-        node.ok_or_else(|| format!("Spring Boot cannot read this value as {tag}"))
+        node.ok_or_else(|| {
+            message!("yaml_wrong_tag", "Spring Boot cannot read this value as {tag}", tag)
+        })
     }
 }
 
@@ -86,12 +98,18 @@ impl Node {
         }
         let line = start.rest().split(is_line_end).next().unwrap_or_default();
         let key = line.split(": ").next().unwrap_or_default().trim_end_matches([':', ' ']);
-        Err(start.broken(&format!("the key {:?} is repeated", key.trim_matches(['"', '\'']))))
+        Err(start.broken(message!(
+            "yaml_repeated_key",
+            "the key {name:?} is repeated",
+            name = key.trim_matches(['"', '\''])
+        )))
     }
 
     pub(super) fn as_value(self, start: Cursor<'_>) -> Result<Self, Finding> {
         match self {
-            Self::MergeKey => Err(start.broken("the value << needs quotes")),
+            Self::MergeKey => {
+                Err(start.broken(message!("yaml_merge_value", "the value << needs quotes")))
+            }
             _ => Ok(self),
         }
     }
@@ -99,7 +117,9 @@ impl Node {
     pub(super) fn as_value_of(self, key: Self, start: Cursor<'_>) -> Result<Self, Finding> {
         let merges = matches!(self, Self::Mapping | Self::Sequence { has_only_mappings: true });
         if key == Self::MergeKey && !merges {
-            return Err(start.broken("<< needs a mapping or a list of mappings"));
+            return Err(
+                start.broken(message!("yaml_merge", "<< needs a mapping or a list of mappings"))
+            );
         }
         self.as_value(start)
     }

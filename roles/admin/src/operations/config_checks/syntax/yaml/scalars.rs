@@ -4,6 +4,7 @@ use std::iter;
 
 use super::cursor::{Cursor, is_blank, is_line_end};
 use crate::operations::config_checks::syntax::Finding;
+use rollcall_protocol::message;
 
 /// The letters that may follow a backslash, and the characters that they stand for.
 const ESCAPES: [&str; 2] =
@@ -48,15 +49,23 @@ pub(super) fn plain(cursor: &mut Cursor<'_>, context: Context) -> Result<String,
 fn check_plain_start(cursor: &Cursor<'_>, context: Context) -> Result<(), Finding> {
     let (first, is_alone) = (cursor.peek(), is_blank(cursor.peek_second()));
     let is_reserved = match first {
-        '-' if is_alone => return Err(cursor.broken("a list item cannot begin here")),
+        '-' if is_alone => {
+            return Err(
+                cursor.broken(message!("yaml_misplaced_item", "a list item cannot begin here"))
+            );
+        }
         '?' | ':' => is_alone || context == Context::Flow,
         _ => ",]}|>%@`".contains(first),
     };
     if is_reserved {
-        return Err(cursor.broken(&format!("a key or value that begins with {first} needs quotes")));
+        return Err(cursor.broken(message!(
+            "yaml_first_character",
+            "a key or value that begins with {first} needs quotes",
+            first
+        )));
     }
     if is_blank(first) || cursor.is_at_document_end() {
-        return Err(cursor.broken("expected a key or a value"));
+        return Err(cursor.broken(message!("yaml_key_or_value", "expected a key or a value")));
     }
     Ok(())
 }
@@ -92,7 +101,11 @@ pub(super) fn quoted(cursor: &mut Cursor<'_>) -> Result<String, Finding> {
             breaks += 1;
         }
         if cursor.is_at_end() || cursor.is_at_marker("---") || cursor.is_at_marker("...") {
-            return Err(start.broken(&format!("this {quote} is not closed")));
+            return Err(start.broken(message!(
+                "yaml_unclosed",
+                "this {open} is not closed",
+                open = quote
+            )));
         }
         fold(&mut value, blanks, breaks);
         match cursor.take() {
@@ -116,7 +129,11 @@ fn escaped(cursor: &mut Cursor<'_>) -> Result<char, Finding> {
         _ => ESCAPES[0].find(letter).and_then(|index| ESCAPES[1].chars().nth(index)),
     };
     known.ok_or_else(|| {
-        cursor.broken(&format!("invalid escape \\{letter}; write \\\\ or use single quotes"))
+        cursor.broken(message!(
+            "yaml_escape",
+            "invalid escape \\{letter}; write \\\\ or use single quotes",
+            letter
+        ))
     })
 }
 
@@ -138,8 +155,12 @@ pub(super) fn block<'a>(cursor: &mut Cursor<'a>, margin: usize) -> Result<&'a st
     let step = step.unwrap_or(options).as_bytes();
     cursor.skip_spaces()?;
     if !matches!(step, [] | [b'1'..=b'9']) || !cursor.is_at_line_end() {
-        let why = format!("the text after {sign} must begin on the next line, or be in quotes");
-        return Err(cursor.broken(&why));
+        let why = message!(
+            "yaml_block_text",
+            "the text after {sign} must begin on the next line, or be in quotes",
+            sign
+        );
+        return Err(cursor.broken(why));
     }
     cursor.take_line();
     let start = *cursor;
