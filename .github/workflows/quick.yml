@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 90
     container:
       # .ci/run installs its tools as root on Debian. The version is rust-version of Cargo.toml.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Tests leave orphaned processes, which an init process must reap.
       options: --init
     steps:

@@ -90,7 +90,7 @@ impl FuzzyWatchers {
         self.unsynced.retain(|(its_namespace, connection)| {
             let id = (*connection, WatchKind::Service);
             self.watchers.get_mut(&id).is_some_and(|watcher| {
-                self.ready.extend(Some(id).filter(|_| its_namespace == namespace));
+                self.ready.extend((its_namespace == namespace).then_some(id));
                 its_namespace != namespace || watcher.sync(&self.names, &scope, self.poll_count)
             })
         });

@@ -51,7 +51,7 @@ impl Clock {
         let floor = wall_ms() << STAMP_COUNTER_BITS;
         let next = |last: u64| Some(floor.max(last + 1));
         let last = LAST_STAMP
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, next)
             .expect("the closure always returns Some");
         floor.max(last + 1)
     }

@@ -32,7 +32,8 @@ pub fn example(name: &str) -> PathBuf {
 /// `cargo test --workspace` does and reuses that build.
 fn build() -> PathBuf {
     let test = std::env::current_exe().expect("this process has a binary");
-    let profile = test.ancestors().nth(2).expect("target/<profile>/deps/<test>");
+    let profile =
+        test.ancestors().find(|it| it.join(".cargo-lock").exists()).expect("target/<profile>");
     let target = profile.parent().expect("target/<profile>");
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(["build", "--quiet", "--workspace"]);

@@ -96,7 +96,7 @@ impl Writer {
             }
             Value::Text(text) => self.text(text.units()),
             Value::List(items) => {
-                self.out.extend([b'V', b'l']);
+                self.out.extend(*b"Vl");
                 self.out.extend(
                     i32::try_from(items.len()).expect("lists of tests are short").to_be_bytes(),
                 );

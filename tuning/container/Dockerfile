@@ -1,7 +1,7 @@
 # Rollcall in a container. From the repository's root:
 #   docker build -f tuning/container/Dockerfile -t rollcall .
 # docs/operations/containers.md shows how to run it. It works with the default seccomp profile, and faster with seccomp.json.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 # The commit for `rollcall --version`, because .git is not copied.

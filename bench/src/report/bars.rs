@@ -1,7 +1,7 @@
 //! A chart of horizontal bars that compares up to two series. It has its own colors, so that the same SVG
 //! works as a file and in a page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Sizes in SVG units.
 const MARGIN: usize = 12;
@@ -41,7 +41,7 @@ impl BarChart {
         self.draw().into_string() + "\n"
     }
 
-    pub(super) fn draw(&self) -> Markup {
+    pub(super) fn draw(&self) -> Html {
         let bars_height = BAR_HEIGHT * self.series.len();
         let top_of = |group: usize| HEADER_HEIGHT + group * (bars_height + MARGIN);
         let width = NAMES_WIDTH + PANEL_WIDTH * self.panels.len().max(1);
@@ -74,7 +74,7 @@ impl BarChart {
 }
 
 /// The first bar also shows its ratio to the second.
-fn draw_group(bars: &[Option<Bar>]) -> Markup {
+fn draw_group(bars: &[Option<Bar>]) -> Html {
     let highest = bars.iter().flatten().map(|it| it.value).fold(f64::MIN_POSITIVE, f64::max);
     let ratio = match bars {
         [Some(first), Some(second)] if second.value > 0.0 => {

@@ -1,7 +1,7 @@
 //! Renders the report as one HTML file without scripts or external resources: key figures first,
 //! then all details.
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use serde_json::Value as Json;
 
 use super::glossary::{GLOSSARY, meaning};
@@ -24,7 +24,7 @@ pub(super) fn page(report: &Report) -> String {
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
                 title { "Rollcall under load" }
-                style { (PreEscaped(STYLE)) }
+                style { (Html::from_already_escaped_const(STYLE)) }
             }
             body {
                 header {
@@ -54,7 +54,7 @@ fn fact(report: &Report, name: &str) -> String {
 }
 
 /// Renders whether the result is valid, with its problems and notes.
-fn verdict(report: &Report) -> Markup {
+fn verdict(report: &Report) -> Html {
     html! {
         @if report.is_valid() {
             p.verdict.valid { (report.verdict) }
@@ -72,7 +72,7 @@ fn verdict(report: &Report) -> Markup {
     }
 }
 
-fn headlines(headlines: &[Headline]) -> Markup {
+fn headlines(headlines: &[Headline]) -> Html {
     html! {
         @if !headlines.is_empty() {
             section.headlines {
@@ -88,7 +88,7 @@ fn headlines(headlines: &[Headline]) -> Markup {
     }
 }
 
-fn goals(report: &Report) -> Markup {
+fn goals(report: &Report) -> Html {
     let table = report.key_figures();
     html! {
         @if !table.rows.is_empty() {
@@ -97,7 +97,7 @@ fn goals(report: &Report) -> Markup {
     }
 }
 
-fn chapter(chapter: &Chapter, colour: &dyn Fn(&str) -> String) -> Markup {
+fn chapter(chapter: &Chapter, colour: &dyn Fn(&str) -> String) -> Html {
     html! {
         section {
             h2 { (chapter.heading()) }
@@ -109,7 +109,7 @@ fn chapter(chapter: &Chapter, colour: &dyn Fn(&str) -> String) -> Markup {
     }
 }
 
-fn rows(table: &Table) -> Markup {
+fn rows(table: &Table) -> Html {
     let columns: Vec<_> = table.columns().collect();
     html! {
         div.wide { table.rows {
@@ -136,7 +136,7 @@ fn is_text(table: &Table, column: &str) -> bool {
     first.is_some_and(Json::is_string)
 }
 
-fn environment(report: &Report) -> Markup {
+fn environment(report: &Report) -> Html {
     let facts = report.environment.as_object();
     html! {
         section {
@@ -152,7 +152,7 @@ fn environment(report: &Report) -> Markup {
 }
 
 /// Renders the descriptions of the columns on this page.
-fn glossary(report: &Report) -> Markup {
+fn glossary(report: &Report) -> Html {
     let is_here = |name: &str| {
         let tables = report.chapters.iter().map(|chapter| &chapter.table);
         tables.flat_map(Table::columns).any(|column| column == name)

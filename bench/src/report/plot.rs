@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use hdrhistogram::Histogram;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::figures::format_number;
 use super::scale::Scale;
@@ -169,7 +169,7 @@ impl Plot {
     }
 
     /// Renders the plot with its legend. `colour` maps a series name to its CSS class.
-    pub(super) fn draw(&self, colour: &dyn Fn(&str) -> String) -> Markup {
+    pub(super) fn draw(&self, colour: &dyn Fn(&str) -> String) -> Html {
         html! {
             figure.plot {
                 figcaption { (self.title) }
@@ -205,7 +205,7 @@ impl Plot {
         image.into_string() + "\n"
     }
 
-    fn axes_and_lines(&self, colour: &dyn Fn(&str) -> String) -> Markup {
+    fn axes_and_lines(&self, colour: &dyn Fn(&str) -> String) -> Html {
         let points = || self.series.iter().flat_map(|series| &series.lines).flatten();
         let x = self.x.scale(points().map(|(x, _)| *x));
         let y = self.y.scale(points().map(|(_, y)| *y));
@@ -244,7 +244,7 @@ impl Plot {
         }
     }
 
-    fn legend(&self, colour: &dyn Fn(&str) -> String) -> Markup {
+    fn legend(&self, colour: &dyn Fn(&str) -> String) -> Html {
         html! {
             p.legend {
                 @for name in self.names() {
@@ -255,7 +255,7 @@ impl Plot {
     }
 
     /// Renders the quantile table, which also serves as the legend.
-    fn quantile_table(&self, colour: &dyn Fn(&str) -> String) -> Markup {
+    fn quantile_table(&self, colour: &dyn Fn(&str) -> String) -> Html {
         html! {
             table.quantiles {
                 thead { tr {
@@ -288,7 +288,7 @@ impl Axis {
 }
 
 /// Renders the color sample of a series.
-fn swatch(class: &str) -> Markup {
+fn swatch(class: &str) -> Html {
     html! {
         svg.swatch viewBox="0 0 22 8" aria-hidden="true" {
             g class=(class) { polyline points="0,4 22,4" {} }
@@ -309,7 +309,7 @@ fn cumulative_series(name: &str, times: &Histogram<u64>) -> Series {
     Series { name: name.to_owned(), lines: vec![line] }
 }
 
-fn draw_line(points: impl Iterator<Item = (f64, f64)>) -> Markup {
+fn draw_line(points: impl Iterator<Item = (f64, f64)>) -> Html {
     let mut drawn: Vec<(f64, f64)> = Vec::new();
     let mut points = points.peekable();
     while let Some((x, y)) = points.next() {

@@ -15,7 +15,7 @@ use rollcall_protocol::model::publisher::{Precedence, Publisher};
 use rollcall_protocol::model::version::DatumVersion;
 
 /// A list that usually has one item, and then needs no allocation.
-pub type ShortList<T> = SmallVec<[T; 1]>;
+pub type ShortList<T> = SmallVec<T, 1>;
 
 /// Encodes a short list like a vector.
 pub(crate) mod short_list {

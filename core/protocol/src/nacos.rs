@@ -100,12 +100,12 @@ pub fn register_id(instance: &Instance) -> RegisterId {
 
 /// The [`register_id`] of the instance at an address.
 pub fn register_id_at(ip: &str, port: u16, cluster: &str) -> RegisterId {
-    let (port, mut id) = (digits::DecimalDigits::of(port.into()), SmallVec::<[u8; 64]>::new());
+    let (port, mut id) = (digits::DecimalDigits::of(port.into()), SmallVec::<u8, 64>::new());
     for part in [ip.as_bytes(), port.as_bytes()] {
-        id.extend_from_slice(part);
+        id.extend_from_slice_copy(part);
         id.push(b'#');
     }
-    id.extend_from_slice(cluster.as_bytes());
+    id.extend_from_slice_copy(cluster.as_bytes());
     RegisterId::new(str::from_utf8(&id).expect("texts and digits are UTF-8"))
 }
 

@@ -15,7 +15,7 @@ use crate::limits;
 pub(super) struct AddressIndexes(VecDeque<(DataInfoId, AddressIndex)>);
 
 #[derive(Debug, Default)]
-struct AddressIndex(BTreeMap<InstanceAddress, SmallVec<[RegisterId; 1]>>);
+struct AddressIndex(BTreeMap<InstanceAddress, SmallVec<RegisterId, 1>>);
 
 impl AddressIndexes {
     /// Indexes a list, unless it is short.

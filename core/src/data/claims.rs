@@ -219,7 +219,7 @@ impl Claims {
             tombstone.supersedes_late(successor.precedence)
         };
         self.0.push(Claim { publisher: Arc::clone(successor), is_forbidden, is_held: false });
-        Some(tombstone).filter(|_| is_forbidden)
+        is_forbidden.then_some(tombstone)
     }
 
     /// Removes the claims whose clients have not returned after a restart. Their earlier versions stay hidden.

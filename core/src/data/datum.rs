@@ -289,7 +289,7 @@ impl Datum {
     /// All claims to an id, for a replica.
     pub(super) fn export_claims(&self, register_id: &RegisterId) -> ShortList<ReplicatedClaim> {
         let mut claims = match self.publishers.find(register_id) {
-            Some(listed) => ShortList::from_buf([ReplicatedClaim {
+            Some(listed) => ShortList::from([ReplicatedClaim {
                 publisher: Arc::clone(listed),
                 is_superseded: false,
                 is_held: self.contested.is_held(register_id),

@@ -487,7 +487,7 @@ impl<H: TableHost> VirtualConnections<H> {
         Some(call)
     }
 
-    fn calls_of(&self, id: ConnectId, subscription: &SubscriptionId) -> SmallVec<[u32; 4]> {
+    fn calls_of(&self, id: ConnectId, subscription: &SubscriptionId) -> SmallVec<u32, 4> {
         let Some(connection) = self.connections.get(id).filter(|it| !it.calls.is_empty()) else {
             return SmallVec::new();
         };

@@ -28,7 +28,7 @@ impl<H: TableHost> VirtualConnections<H> {
         };
         // A client that may not subscribe receives an empty list.
         let (service, is_denied) = (&key.data_info_id, key.projection == Projection::Empty);
-        let mut lists = SmallVec::<[_; 1]>::new();
+        let mut lists = SmallVec::<_, 1>::new();
         match (is_denied, takes_json) {
             (false, _) => lists.push((body, register_ids, None)),
             (true, true) => {
@@ -46,7 +46,7 @@ impl<H: TableHost> VirtualConnections<H> {
             }
         }
         let is_spared = self.spares_poller(id);
-        lists.retain(|(json, register_ids, ref_time)| {
+        lists.retain_mut(|(json, register_ids, ref_time)| {
             register_ids.retain(|name| {
                 let list = OfferedList { json, ref_time: None, version, changed };
                 // The session may not have handled the end of a subscription or query yet.

@@ -28,7 +28,7 @@ const INSTANCE_BYTES_MAX: usize = limits::JOURNAL_RECORD_BYTES_MAX - limits::FRA
 const INSTANCE_CAPACITY: RangeInclusive<usize> = 32..=128;
 
 /// The distinct instances of a call with their texts, ordered by id.
-pub(super) type InstanceTexts = SmallVec<[(RegisterId, String); 1]>;
+pub(super) type InstanceTexts = SmallVec<(RegisterId, String), 1>;
 
 /// An instance as it is published.
 pub(super) struct Publication {
@@ -280,7 +280,7 @@ fn too_many_batches() -> Refusal {
 fn encode_batch(instances: &[Instance]) -> Result<InstanceTexts, Refusal> {
     if let [instance] = instances {
         let text = encode_instance(instance)?;
-        return Ok(InstanceTexts::from_buf([(register_id(instance), text)]));
+        return Ok(InstanceTexts::from([(register_id(instance), text)]));
     }
     let mut by_address = BTreeMap::<_, BTreeSet<_>>::new();
     let mut texts = BTreeMap::new();

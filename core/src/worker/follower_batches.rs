@@ -59,7 +59,7 @@ impl FollowerBatches {
             messages.splice(..0, self.held.drain(..));
         } else if !messages.is_empty() {
             let urgent = messages.iter().filter(|(node, message)| !self.may_wait(*node, message));
-            let woken: SmallVec<[NodeId; 8]> = urgent.map(|(node, _)| *node).collect();
+            let woken: SmallVec<NodeId, 8> = urgent.map(|(node, _)| *node).collect();
             self.held.append(messages);
             messages.extend(self.held.extract_if(.., |(node, _)| woken.contains(node)));
         }

@@ -57,7 +57,7 @@ pub struct GrpcSendQueue {
     pub(super) connection: ConnectId,
     is_scheduled: Cell<bool>,
     /// Most turns have at most one message for a client.
-    waiting: RefCell<SmallVec<[PendingGrpcMessage; 1]>>,
+    waiting: RefCell<SmallVec<PendingGrpcMessage, 1>>,
     /// All messages that have not been written in full.
     unwritten: Backlog,
     /// The responses among them.
@@ -125,7 +125,7 @@ impl GrpcSendQueue {
     }
 
     /// Takes the queued messages and clears the scheduled flag.
-    pub(super) fn take(&self) -> SmallVec<[PendingGrpcMessage; 1]> {
+    pub(super) fn take(&self) -> SmallVec<PendingGrpcMessage, 1> {
         self.is_scheduled.set(false);
         self.waiting.take()
     }

@@ -8,7 +8,7 @@ pub mod roles;
 mod scope;
 pub mod users;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::operations::settings::require_current;
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::auth::{AdminRole, Pattern};
@@ -38,7 +38,7 @@ fn role_link(name: &str) -> String {
 }
 
 /// The top of the two lists.
-fn list_heading(context: &PageContext<'_>) -> Markup {
+fn list_heading(context: &PageContext<'_>) -> Html {
     html! {
         h1 { (text("access.title")) }
         (done_notice(context))
@@ -48,7 +48,7 @@ fn list_heading(context: &PageContext<'_>) -> Markup {
     }
 }
 
-fn done_notice(context: &PageContext<'_>) -> Markup {
+fn done_notice(context: &PageContext<'_>) -> Html {
     html! { @if context.value("done").is_some() { (parts::done_notice(0)) (effects::recall(context)) } }
 }
 
@@ -61,12 +61,12 @@ fn admin_role_name(role: AdminRole) -> &'static str {
     }
 }
 
-pub(super) fn admin_role_badge(role: AdminRole) -> Markup {
+pub(super) fn admin_role_badge(role: AdminRole) -> Html {
     html! { @if role > AdminRole::Nothing { span.badge { (admin_role_name(role)) } } }
 }
 
 /// The patterns of [all permissions](rollcall_meta_core::auth::Permission::ALL), and the admin role.
-fn permission_list(patterns: [&[Pattern]; 5], may: AdminRole) -> Markup {
+fn permission_list(patterns: [&[Pattern]; 5], may: AdminRole) -> Html {
     html! { dl.pairs {
         @for (title, patterns) in patterns::TITLES.into_iter().zip(patterns) { div {
             dt { (text(title)) }

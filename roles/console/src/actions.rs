@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use hyper::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::peer_query::ConnectionFilter;
 use rollcall_admin::queries::survey::connections::local_connections;
 use rollcall_admin::queries::survey::{ConnectionsQuery, survey_cluster};
@@ -93,7 +93,7 @@ impl ConsoleAction {
 pub async fn confirmation(
     context: &PageContext<'_>,
     action: ConsoleAction,
-) -> Result<Markup, ApiError> {
+) -> Result<Html, ApiError> {
     let given = |name| context.value(name).unwrap_or_default();
     let (ips, app) = (given("ips"), given("app"));
     if action.is_about_clients() && ips.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::auth::access::TOKEN_NAME;
 use rollcall_admin::auth::tickets::Account;
 
@@ -28,14 +28,14 @@ pub(crate) fn interface(name: &str) -> &str {
 }
 
 /// A caller as the audit log names it, such as `key ann from 10.0.0.7`.
-pub(crate) fn audited(caller: &str) -> Markup {
+pub(crate) fn audited(caller: &str) -> Html {
     match caller.rsplit_once(" from ").filter(|it| it.1.parse::<IpAddr>().is_ok()) {
         Some((who, address)) => sentence!("caller.from", who = credential(who), address = address),
         None => credential(caller),
     }
 }
 
-fn credential(who: &str) -> Markup {
+fn credential(who: &str) -> Html {
     match who.split_once(' ').unwrap_or((who, "")) {
         ("key", name) => sentence!("caller.key", name = name),
         ("certificate", name) => sentence!("caller.certificate", name = name),

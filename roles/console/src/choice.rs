@@ -1,6 +1,6 @@
 //! A field of a search form that selects one value, or all.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::figures;
 use super::texts::text;
@@ -16,7 +16,7 @@ pub(super) struct Choice<'a> {
     pub count: Option<u64>,
 }
 
-pub(super) fn choice(label: &str, name: &str, selected: &str, choices: &[Choice<'_>]) -> Markup {
+pub(super) fn choice(label: &str, name: &str, selected: &str, choices: &[Choice<'_>]) -> Html {
     optional_choice(label, name, selected, choices, text("common.all"))
 }
 
@@ -27,7 +27,7 @@ pub(super) fn optional_choice(
     selected: &str,
     choices: &[Choice<'_>],
     without: &str,
-) -> Markup {
+) -> Html {
     field(label, name, selected, choices, &html! { option value="" { (without) } })
 }
 
@@ -37,17 +37,11 @@ pub(super) fn required_choice(
     name: &str,
     selected: &str,
     choices: &[Choice<'_>],
-) -> Markup {
+) -> Html {
     field(label, name, selected, choices, &html! {})
 }
 
-fn field(
-    label: &str,
-    name: &str,
-    selected: &str,
-    choices: &[Choice<'_>],
-    first: &Markup,
-) -> Markup {
+fn field(label: &str, name: &str, selected: &str, choices: &[Choice<'_>], first: &Html) -> Html {
     html! { label {
         span { (label) }
         @if choices.len() > OPTIONS_MAX { input name=(name) value=(selected); } @else { select name=(name) {

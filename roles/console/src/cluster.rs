@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::faults::{self, NodeLine};
 use rollcall_admin::node::{ClusterFacts, SlotFacts};
 use rollcall_core::query::CoreCounts;
@@ -24,7 +24,7 @@ pub(crate) fn show(
     cluster: &ClusterFacts,
     counts: &BTreeMap<NodeId, CoreCounts>,
     silent: &[NodeId],
-) -> Markup {
+) -> Html {
     let mut lines = faults::node_lines(&context.node.facts(), cluster, silent);
     lines.sort_by(|one, other| one.node.name.cmp(&other.node.name));
     // Only a leader takes the slots from a dead node, so the table may still name it.
@@ -53,7 +53,7 @@ fn row(
     cluster: &ClusterFacts,
     line: &NodeLine<'_>,
     counts: Option<&CoreCounts>,
-) -> Markup {
+) -> Html {
     let (member, slots) = (line.node, cluster.slots.as_ref());
     let held = slots.and_then(|slots| slots.held.get(&member.id)).copied();
     let is_leaving = slots.is_some_and(|slots| slots.leaving.contains(&member.id));
@@ -95,7 +95,7 @@ fn state_name(state: &'static str) -> &'static str {
     }
 }
 
-fn show_slots(context: &PageContext<'_>, slots: &SlotFacts, is_known: bool) -> Markup {
+fn show_slots(context: &PageContext<'_>, slots: &SlotFacts, is_known: bool) -> Html {
     let unsettled = [
         (slots.moving, "nodes.moving"),
         (slots.incomplete, "nodes.loading"),
@@ -115,7 +115,7 @@ fn show_slots(context: &PageContext<'_>, slots: &SlotFacts, is_known: bool) -> M
     }
 }
 
-fn meta(cluster: &ClusterFacts) -> Markup {
+fn meta(cluster: &ClusterFacts) -> Html {
     let name = |id| name(cluster, id);
     let average = |total: Duration, count| {
         let count = u32::try_from(count).ok().filter(|count| *count > 0)?;

@@ -26,7 +26,7 @@ mod viewer;
 use std::collections::BTreeMap;
 
 use hyper::StatusCode;
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::config_store::search::{ConfigSearch, FoundConfigs};
 use rollcall_admin::config_store::versions::key_in;
@@ -65,7 +65,7 @@ pub async fn delete(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpRes
 }
 
 /// `/console/configs?namespace=&group=&named=&containing=&after=`.
-pub async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn list(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let search =
         ConfigSearch::from_params(context.configs, context.params)?.with_content(context.params)?;
     let rows = limits::CONSOLE_ROWS_MAX;
@@ -117,7 +117,7 @@ pub async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     })
 }
 
-fn list_links(context: &PageContext<'_>, search: &ConfigSearch<'_>) -> Markup {
+fn list_links(context: &PageContext<'_>, search: &ConfigSearch<'_>) -> Html {
     let namespace = ("namespace", search.namespace);
     // An import form without a namespace leaves the entries of a dump in their own.
     let target = Some(namespace).filter(|(_, id)| *id != DEFAULT_NAMESPACE);
@@ -142,7 +142,7 @@ fn list_links(context: &PageContext<'_>, search: &ConfigSearch<'_>) -> Markup {
 }
 
 /// The entries, in a form that selects those to copy or to delete.
-fn table(context: &PageContext<'_>, found: &FoundConfigs) -> Markup {
+fn table(context: &PageContext<'_>, found: &FoundConfigs) -> Html {
     let keys = || found.entries.iter().map(|it| it.key());
     let copies = keys().any(|key| may_copy(context, key));
     let deletes = keys().any(|key| context.configs.may_write(key));
@@ -174,7 +174,7 @@ fn row(
     context: &PageContext<'_>,
     entry: &ListedEntry,
     excerpt: Option<&(&str, [String; 3])>,
-) -> Markup {
+) -> Html {
     let key = entry.key();
     html! { tr {
         th scope="row" {
@@ -192,7 +192,7 @@ fn row(
 }
 
 /// `/console/config?namespace=&group=&dataId=`.
-pub async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn show(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let key = context.configs.key_in(context.params)?;
     let versions = versions::latest(context, &key).await;
     let gray = gray::section(context, &key).await;
@@ -252,16 +252,16 @@ pub async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
 }
 
 /// Warns if publishing a version would miss some clients.
-fn missed_notice(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
+fn missed_notice(context: &PageContext<'_>, entry: &ConfigEntry) -> Html {
     context.configs.missed_clients(entry).map(warning_notice).unwrap_or_default()
 }
 
 /// Shows a warning that the API also reports.
-fn warning_notice(warning: Message) -> Markup {
+fn warning_notice(warning: Message) -> Html {
     html! { p.notice role="alert" { (sentence!("common.warning_warning", warning = translated(warning))) } }
 }
 
-fn fact_list(facts: &[(&str, &str)]) -> Markup {
+fn fact_list(facts: &[(&str, &str)]) -> Html {
     html! { dl.pairs { @for (name, value) in facts { @if !value.is_empty() { div { dt { (name) } dd { (value) } } } } } }
 }
 
@@ -270,7 +270,7 @@ fn all_versions(context: &PageContext<'_>, key: &ConfigKey) -> Result<Shown, Api
     Ok(Shown::of(removal::preview(context.configs, key)?.map(|it| it.checksum)))
 }
 
-pub async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn confirm_deletion(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let key = context.configs.key_in(context.params)?;
     context.configs.find(&key, "")?;
     let target = entry_link(paths::CONFIG_DELETE, &key);
@@ -292,18 +292,18 @@ pub async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiEr
 }
 
 /// The page that answers a form.
-fn form_response(context: &PageContext<'_>, status: StatusCode, content: &Markup) -> HttpResponse {
+fn form_response(context: &PageContext<'_>, status: StatusCode, content: &Html) -> HttpResponse {
     // The address of a POST is no page to return to after signing in.
     let who = account_menu(&PageContext { page: paths::CONFIGS, ..*context });
     html_response(status, layout(text(TITLE), context.user.menu, paths::CONFIGS, &who, content))
 }
 
-fn entry_count(count: usize) -> Markup {
+fn entry_count(count: usize) -> Html {
     let key = if count == 1 { "entries.count_one" } else { "entries.count_many" };
     sentence!(key, count = figures::count(count as u64))
 }
 
-fn heading(title: impl Render) -> Markup {
+fn heading(title: impl ToHtml) -> Html {
     html! {
         p.path { a href=(paths::CONFIGS) { (text(TITLE)) } }
         h1.name { (title) }
@@ -311,7 +311,7 @@ fn heading(title: impl Render) -> Markup {
 }
 
 /// The heading of a page that belongs to an entry.
-fn entry_heading(context: &PageContext<'_>, key: &ConfigKey, title: impl Render) -> Markup {
+fn entry_heading(context: &PageContext<'_>, key: &ConfigKey, title: impl ToHtml) -> Html {
     html! {
         p.path {
             a href=(paths::CONFIGS) { (text(TITLE)) }
@@ -333,7 +333,7 @@ fn proposal_link(key: &ConfigKey) -> String {
 }
 
 /// Explains how to get a permission that the user lacks.
-fn permission_notice(context: &PageContext<'_>, permission: Permission) -> Markup {
+fn permission_notice(context: &PageContext<'_>, permission: Permission) -> Html {
     let [needs_flag, needs_sign_in, needs_token] = match permission {
         Permission::ReadConfig => {
             ["entry.read_needs_flag", "entry.read_needs_sign_in", "entry.read_needs_token"]

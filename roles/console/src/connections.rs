@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::peer_query::{ConnectionFilter, TextMatch};
 use rollcall_admin::queries::survey::connections::local_connections;
 use rollcall_admin::queries::survey::{ConnectionsQuery, FirstRows, survey_cluster};
@@ -26,7 +26,7 @@ const PROTOCOLS: [(&str, &str); 5] = [
 ];
 
 /// `/console/connections?address=&app=&zone=&protocol=&after=`.
-pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let after = context.value("after").map(|it| params::connection("after", it));
     let param = |name| context.value(name).unwrap_or_default().to_owned();
     let fields = ["address", "app", "zone", "protocol"].map(|name| (name, param(name)));
@@ -89,7 +89,7 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     })
 }
 
-fn search(filter: &ConnectionFilter, fields: &[(&str, String); 4]) -> Markup {
+fn search(filter: &ConnectionFilter, fields: &[(&str, String); 4]) -> Html {
     let [(_, address), (_, app), (_, zone), _] = fields;
     html! { form.search role="search" {
         label { span { (text("common.address")) } input name="address" value=(address) placeholder="10.0."; }
@@ -111,7 +111,7 @@ fn row(
     row: &ConnectionRow,
     further: Option<u64>,
     node: Option<&str>,
-) -> Markup {
+) -> Html {
     let app = row.app.as_deref().unwrap_or_default();
     let protocol = PROTOCOLS.iter().find(|(name, _)| *name == &*row.protocol);
     let library = row.client_info.client_version.as_deref();

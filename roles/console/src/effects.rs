@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_core::limits;
 use rollcall_io::host::random_bytes;
 use rollcall_protocol::message::Message;
@@ -40,7 +40,7 @@ pub(super) fn remember(context: &PageContext<'_>, page: &str, warnings: &[Messag
 }
 
 /// The warnings that the address of a page names. Behind a balancer, another node may have them.
-pub(super) fn recall(context: &PageContext<'_>) -> Markup {
+pub(super) fn recall(context: &PageContext<'_>) -> Html {
     let Some(id) = context.value(PARAMETER) else {
         return html! {};
     };
@@ -52,6 +52,6 @@ pub(super) fn recall(context: &PageContext<'_>) -> Markup {
     })
 }
 
-pub(super) fn list(warnings: &[Message]) -> Markup {
+pub(super) fn list(warnings: &[Message]) -> Html {
     html! { @if !warnings.is_empty() { div.warnings.effects { ul { @for it in warnings { li { (translated(it)) } } } } } }
 }

@@ -3,7 +3,7 @@
 mod remote;
 mod table;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::{ApiCall, instances as api};
 use rollcall_admin::auth::member::check_addresses;
 use rollcall_admin::operations::overrides::{instances_of, publishers};
@@ -49,26 +49,26 @@ impl Target<'_> {
     }
 
     /// A button that sends one field of the override.
-    fn button(&self, label: &str, name: &str, value: &str) -> Markup {
+    fn button(&self, label: &str, name: &str, value: &str) -> Html {
         html! { form.inline method="post" action=(self.link(INSTANCE)) {
             button.quiet name=(name) value=(value) { (label) span.unseen { " " (self.address) } }
         } }
     }
 
-    fn lift_button(&self) -> Markup {
+    fn lift_button(&self) -> Html {
         html! { form.inline method="post" action=(self.link(LIFT)) {
             button.quiet { (text("instances.lift")) span.unseen { " " (self.address) } }
         } }
     }
 
     /// The action that takes an instance offline, or brings it back.
-    fn state_action(&self, is_enabled: bool) -> Markup {
+    fn state_action(&self, is_enabled: bool) -> Html {
         html! { @if is_enabled {
             a href=(self.link(OFFLINE)) { (text("instances.take_offline_link")) span.unseen { " " (self.address) } }
         } @else { (self.button(text("instances.bring_online"), "enabled", "true")) } }
     }
 
-    fn heading(&self) -> Markup {
+    fn heading(&self) -> Html {
         let service = html! {
             a href=(list_link(self.service, self.context.params)) { (parts::name(self.service.data_id())) }
             (parts::scope_badges(self.context, self.service))
@@ -89,12 +89,12 @@ pub(super) fn list_link(service: &DataInfoId, params: &Params) -> String {
     link("/console/service", &[&[("id", &*id)][..], &list_position(params)].concat())
 }
 
-fn health_badge(it: &EffectiveInstance) -> Markup {
+fn health_badge(it: &EffectiveInstance) -> Html {
     let is_healthy = it.instance.healthy;
     html! { span.badge.lacking[!is_healthy] { (if is_healthy { text("common.healthy") } else { text("common.unhealthy") }) } }
 }
 
-fn state_badges(it: &EffectiveInstance) -> Markup {
+fn state_badges(it: &EffectiveInstance) -> Html {
     let is_enabled = it.instance.enabled;
     html! {
         span.badge.lacking[!is_enabled] { (if is_enabled { text("instances.online") } else { text("instances.offline") }) }
@@ -103,7 +103,7 @@ fn state_badges(it: &EffectiveInstance) -> Markup {
 }
 
 /// `/console/instance/offline?service=&instanceId=&group=&address=`.
-pub async fn offline_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn offline_page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let (service, address) = (&api::service(context.params)?, &api::address(context.params)?);
     let target = Target { context, service, address };
     let (state, is_remote) = observe(&target).await;
@@ -156,7 +156,7 @@ pub async fn change(context: &PageContext<'_>, call: &ApiCall) -> Result<HttpRes
 }
 
 /// `/console/instance?service=&instanceId=&group=&address=`.
-pub async fn edit_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn edit_page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let (service, address) = (&api::service(context.params)?, &api::address(context.params)?);
     let target = Target { context, service, address };
     if let Err(denied) = check_addresses(context.node, service) {
@@ -185,14 +185,14 @@ pub async fn edit_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
 }
 
 /// Asks for the instance to edit, in place of a list that the user may not see.
-pub(super) fn address_form(service: &DataInfoId) -> Markup {
+pub(super) fn address_form(service: &DataInfoId) -> Html {
     html! {
         p.soft { (sentence!("instances.needs_subscribe")) }
         (lookup_form(service, text("instances.own_address")))
     }
 }
 
-fn lookup_form(service: &DataInfoId, label: &str) -> Markup {
+fn lookup_form(service: &DataInfoId, label: &str) -> Html {
     html! {
         form.search action=(INSTANCE) {
             input type="hidden" name="service" value=(service.data_id());
@@ -205,14 +205,14 @@ fn lookup_form(service: &DataInfoId, label: &str) -> Markup {
 }
 
 /// The forms for a user who may change an instance, but not see it.
-fn forms_without_state(target: &Target<'_>) -> Markup {
+fn forms_without_state(target: &Target<'_>) -> Html {
     let state = html! { div.controls {
         (target.state_action(true)) (target.state_action(false)) (target.lift_button())
     } };
     html! { (parts::pane(text("common.state"), None, &state)) (weight_pane(target, None)) }
 }
 
-fn weight_pane(target: &Target<'_>, weight: Option<f64>) -> Markup {
+fn weight_pane(target: &Target<'_>, weight: Option<f64>) -> Html {
     let form = html! { form.search method="post" action=(target.link(INSTANCE)) {
         label { span { (text("instances.weight")) } input type="number" name="weight" min="0" max="10000" step="any" required value=[weight]; }
         @if weight.is_none() && target.context.user.may_operate { label.check { input type="checkbox" name="pinned" value="true"; (text("instances.pin")) } }
@@ -221,7 +221,7 @@ fn weight_pane(target: &Target<'_>, weight: Option<f64>) -> Markup {
     parts::pane(text("instances.share"), None, &form)
 }
 
-fn edit_forms(target: &Target<'_>, it: &EffectiveInstance) -> Result<Markup, ApiError> {
+fn edit_forms(target: &Target<'_>, it: &EffectiveInstance) -> Result<Html, ApiError> {
     let state = html! { div.controls {
         span { (health_badge(it)) " " (state_badges(it)) }
         (target.state_action(it.instance.enabled))
@@ -240,7 +240,7 @@ fn edit_forms(target: &Target<'_>, it: &EffectiveInstance) -> Result<Markup, Api
 }
 
 /// The whole metadata, which the list of instances shortens.
-fn metadata_pane(target: &Target<'_>, it: &EffectiveInstance) -> Result<Markup, ApiError> {
+fn metadata_pane(target: &Target<'_>, it: &EffectiveInstance) -> Result<Html, ApiError> {
     let (metadata, may_change) = (&it.instance.metadata, target.context.may_change(target.service));
     let row_text = |(key, value): &(_, _)| format!("{key}={value}");
     let table = METADATA.show(target.context, metadata.iter().collect(), row_text, |shown| {
@@ -268,7 +268,7 @@ fn metadata_pane(target: &Target<'_>, it: &EffectiveInstance) -> Result<Markup, 
 pub(super) fn overrides_pane(
     context: &PageContext<'_>,
     meta_state: &MetaState,
-) -> Result<Markup, ApiError> {
+) -> Result<Html, ApiError> {
     let all = api::sorted_overrides(meta_state, context.node.scope());
     let count = all.len();
     let row_text = |(service, address, _): &(DataInfoId, InstanceAddress, Override)| {
@@ -297,7 +297,7 @@ pub(super) fn overrides_pane(
     Ok(parts::pane(text("instances.overrides"), Some(count), &content))
 }
 
-fn author_note(author: &Author) -> Markup {
+fn author_note(author: &Author) -> Html {
     match author {
         Author::Operator => sentence!("instances.by_operator"),
         Author::Anonymous => sentence!("instances.by_anonymous"),

@@ -1,7 +1,7 @@
 //! The links in the header with which a user chooses a language, and the route that remembers it.
 
 use hyper::header::{HeaderValue, SET_COOKIE};
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::node::AdminNode;
 use rollcall_base::config::redaction::redact_url;
@@ -13,7 +13,7 @@ use super::{link, redirect};
 pub const PATH: &str = "/console/language";
 
 /// A link for each language, which returns to the page at `back`.
-pub fn links(back: &str) -> Markup {
+pub fn links(back: &str) -> Html {
     let back = redact_url(back);
     html! { span.languages { @for language in Language::ALL {
         @let tag = language.tag();

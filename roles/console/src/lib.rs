@@ -54,7 +54,7 @@ use hyper::StatusCode;
 use hyper::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderName, HeaderValue, LOCATION, REFERRER_POLICY,
 };
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::auth::member::Member;
@@ -152,7 +152,7 @@ impl Frame<'_> {
     }
 
     /// Renders a whole page with this content.
-    pub fn render(self, context: &PageContext<'_>, content: &Markup) -> HttpResponse {
+    pub fn render(self, context: &PageContext<'_>, content: &Html) -> HttpResponse {
         self.render_with(StatusCode::OK, context, content)
     }
 
@@ -160,7 +160,7 @@ impl Frame<'_> {
         self,
         status: StatusCode,
         context: &PageContext<'_>,
-        content: &Markup,
+        content: &Html,
     ) -> HttpResponse {
         let title = match self.title {
             Title::Key(key) => text(key),
@@ -320,12 +320,12 @@ fn with_parameter(url: &str, name: &str, value: &str) -> String {
 }
 
 /// The language switch and the user's account, with links that return to the page of the context.
-fn account_menu(context: &PageContext<'_>) -> Markup {
+fn account_menu(context: &PageContext<'_>) -> Html {
     html! { (language_switch::links(context.page)) (account_links(context)) }
 }
 
 /// Who is signed in and the sign-out button, or the sign-in link.
-fn account_links(context: &PageContext<'_>) -> Markup {
+fn account_links(context: &PageContext<'_>) -> Html {
     let back = if context.is_form_result { ROOT.to_owned() } else { redact_url(context.page) };
     let sign_in = context.account.map(|account| match account {
         Account::Proxied(_) => "proxy",
@@ -343,11 +343,11 @@ fn account_links(context: &PageContext<'_>) -> Markup {
 }
 
 /// A proxy has its own way to sign out.
-fn sign_out_button(account: &Account) -> Markup {
+fn sign_out_button(account: &Account) -> Html {
     html! { @if !matches!(account, Account::Proxied(_)) { form method="post" action="/console/sign-out" { button.quiet { (text("frame.sign_out")) } } } }
 }
 
-fn layout(title: &str, menu: Menu, active_path: &str, who: &Markup, content: &Markup) -> Markup {
+fn layout(title: &str, menu: Menu, active_path: &str, who: &Html, content: &Html) -> Html {
     let script_texts = serde_json::json!(BTreeMap::from_iter(texts_in(SCRIPT_TEXTS)));
     html! {
         (DOCTYPE)
@@ -383,7 +383,7 @@ fn layout(title: &str, menu: Menu, active_path: &str, who: &Markup, content: &Ma
 struct RenderedPage;
 
 /// Wraps a page in a response. Pages show live data, so they must not be cached.
-fn html_response(status: StatusCode, page: Markup) -> HttpResponse {
+fn html_response(status: StatusCode, page: Html) -> HttpResponse {
     let mut response = typed("text/html; charset=utf-8", page.into_string());
     *response.status_mut() = status;
     response.extensions_mut().insert(RenderedPage);

@@ -1,7 +1,7 @@
 //! The pages that only say why a request has failed, and where to go from there.
 
 use hyper::{Method, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::auth::tickets::Account;
 use rollcall_base::config::redaction::{redact_echo, redact_url};
 use rollcall_base::http::browser::is_from_browser;
@@ -18,11 +18,11 @@ use super::{
 #[derive(Clone)]
 struct MessagePage {
     title: &'static str,
-    content: Markup,
+    content: Html,
 }
 
 impl MessagePage {
-    fn render(&self, status: StatusCode, menu: Menu, who: &Markup, request: &str) -> HttpResponse {
+    fn render(&self, status: StatusCode, menu: Menu, who: &Html, request: &str) -> HttpResponse {
         let content =
             html! { section.ask { h1 { (self.title) } (self.content) (way_back::links(request)) } };
         html_response(status, layout(self.title, menu, "", who, &content))
@@ -62,7 +62,7 @@ impl MessagePage {
 pub(super) fn message_page(
     status: StatusCode,
     title: &'static str,
-    content: &Markup,
+    content: &Html,
 ) -> HttpResponse {
     MessagePage { title, content: content.clone() }.into_response(status)
 }

@@ -2,7 +2,7 @@
 //!
 //! Clients find nothing in a namespace with a misspelled id, so a form has an unknown id confirmed.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_base::http::params::Params;
 use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
 use rollcall_meta_core::namespaces;
@@ -46,7 +46,7 @@ impl<'a> KnownNamespaces<'a> {
     }
 
     /// `without` is the label of the option that selects none, if the form allows that.
-    pub(super) fn fields(&self, selected: &str, without: Option<&str>) -> Markup {
+    pub(super) fn fields(&self, selected: &str, without: Option<&str>) -> Html {
         let is_listed = selected.is_empty() || self.any(|id| id == selected);
         let (listed, typed) = if is_listed { (selected, "") } else { ("", selected) };
         let render = |label: &str, name: &str, selected: &str, choices: &[Choice<'_>]| match without
@@ -69,11 +69,11 @@ impl<'a> KnownNamespaces<'a> {
     }
 
     /// The warning that a review shows for an id that is not in the list.
-    pub(super) fn warning(&self, id: &str) -> Option<Markup> {
+    pub(super) fn warning(&self, id: &str) -> Option<Html> {
         (!self.any(|it| it == id)).then(|| self.unknown(id))
     }
 
-    pub(super) fn unknown(&self, id: &str) -> Markup {
+    pub(super) fn unknown(&self, id: &str) -> Html {
         let settings = self.context.node.meta();
         let mut seen = namespaces::all(&settings).filter(|it| self.context.sees_namespace(it.0));
         let named = seen.find(|(_, info)| info.name.eq_ignore_ascii_case(id));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_meta_core::namespaces;
 use rollcall_protocol::nacos::PUBLIC_NAMESPACE;
 use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
@@ -49,7 +49,7 @@ impl Namespace {
     }
 
     /// The name, with the id as its tooltip.
-    pub(crate) fn show(self, context: &PageContext<'_>, id: &str) -> Markup {
+    pub(crate) fn show(self, context: &PageContext<'_>, id: &str) -> Html {
         html! { span title=(sentence!("namespaces.tooltip", id = namespace_name(id))) { (self.name(context, id)) } }
     }
 
@@ -60,7 +60,7 @@ impl Namespace {
         context: &PageContext<'_>,
         selected: &str,
         used: impl IntoIterator<Item = (&'a str, Option<u64>)>,
-    ) -> Markup {
+    ) -> Html {
         self.render_field(context, selected, used.into_iter().collect(), choice)
     }
 
@@ -70,7 +70,7 @@ impl Namespace {
         context: &PageContext<'_>,
         selected: &str,
         used: impl IntoIterator<Item = (&'a str, Option<u64>)>,
-    ) -> Markup {
+    ) -> Html {
         self.render_field(context, selected, used.into_iter().collect(), required_choice)
     }
 
@@ -79,8 +79,8 @@ impl Namespace {
         context: &PageContext<'_>,
         selected: &str,
         used: BTreeMap<&str, Option<u64>>,
-        render: impl Fn(&str, &str, &str, &[Choice<'_>]) -> Markup,
-    ) -> Markup {
+        render: impl Fn(&str, &str, &str, &[Choice<'_>]) -> Html,
+    ) -> Html {
         let default = match self {
             Self::OfService => instance_id(PUBLIC_NAMESPACE),
             Self::OfConfig => PUBLIC_NAMESPACE,

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::operations::audit::recent_changes;
 use rollcall_base::admin_api::settings::CenterList;
 use rollcall_base::http::reply::ApiError;
@@ -29,7 +29,7 @@ const KEYS: List = List::new("keys", "keysOffset");
 const VALUES: List = List::new("values", "valuesOffset");
 
 /// `/console/operators`.
-pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let remote = rollcall_admin::api::centers::with_health(context.node).await;
     let meta_state = context.node.meta();
     let affected = context.value("met").and_then(|affected| affected.parse().ok());
@@ -47,7 +47,7 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     })
 }
 
-fn switches(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
+fn switches(context: &PageContext<'_>, meta_state: &MetaState) -> Html {
     let is_on = |switch| meta_state.switch(switch) != Some(false);
     let (pushes, moves) = (!meta_state.is_push_stopped(), !meta_state.is_rebalancing_paused());
     let turn = |is_on, [off, on]: [ConsoleAction; 2]| Some(if is_on { off } else { on });
@@ -74,7 +74,7 @@ fn switches(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
     }
 }
 
-fn disabled_clients(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, ApiError> {
+fn disabled_clients(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Html, ApiError> {
     let whole = meta_state.clients_off().map(|off| ("", off));
     let apps = meta_state.apps_off().map(|(app, off)| (&**app, off));
     let all: Vec<_> = whole.chain(apps).collect();
@@ -91,7 +91,7 @@ fn disabled_clients(context: &PageContext<'_>, meta_state: &MetaState) -> Result
     Ok(pane(text("operators.disabled_clients"), Some(count), &content))
 }
 
-fn disabled_table(context: &PageContext<'_>, visible: &[(&str, &OffSince)]) -> Markup {
+fn disabled_table(context: &PageContext<'_>, visible: &[(&str, &OffSince)]) -> Html {
     html! { div.wide { table {
         thead { tr {
             th scope="col" { (text("common.address")) } th scope="col" { (text("common.application")) } th scope="col" { (text("operators.disabled")) }
@@ -113,7 +113,7 @@ fn disabled_table(context: &PageContext<'_>, visible: &[(&str, &OffSince)]) -> M
     } } }
 }
 
-fn blacklist(context: &PageContext<'_>, blacklist: &Blacklist) -> Result<Markup, ApiError> {
+fn blacklist(context: &PageContext<'_>, blacklist: &Blacklist) -> Result<Html, ApiError> {
     let sides = [
         (text("operators.publisher_blacklist"), PUBLISHERS, &blacklist.publishers),
         (text("operators.subscriber_blacklist"), SUBSCRIBERS, &blacklist.subscribers),
@@ -125,7 +125,7 @@ fn blacklist(context: &PageContext<'_>, blacklist: &Blacklist) -> Result<Markup,
     } } })
 }
 
-fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, ApiError> {
+fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Html, ApiError> {
     let keys = EffectiveKey::all(meta_state);
     let is_open = !closed::is_closed(meta_state) && !context.requires_keys;
     let anonymous = keys.get(ANONYMOUS);
@@ -157,7 +157,7 @@ fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, Api
     Ok(pane(text("operators.keys"), Some(keys.len()), &content))
 }
 
-fn centers(list: &CenterList) -> Markup {
+fn centers(list: &CenterList) -> Html {
     let centers = list.by_preference();
     let content = html! {
         @if centers.is_empty() { p.none { (sentence!("operators.no_centers", name = list.data_center)) } } @else { div.wide { table {
@@ -208,7 +208,7 @@ fn is_shown_elsewhere(id: &DataInfoId) -> bool {
         || *id == closed::record_id()
 }
 
-fn provided(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, ApiError> {
+fn provided(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Html, ApiError> {
     let values = meta_state.all_provided();
     let values = values.filter_map(|(id, provided)| Some((id, provided.value.as_deref()?)));
     let mut values: Vec<_> =
@@ -226,7 +226,7 @@ fn provided(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup,
     Ok(pane(text("operators.data"), Some(count), &content))
 }
 
-fn changes(context: &PageContext<'_>) -> Markup {
+fn changes(context: &PageContext<'_>) -> Html {
     let changes = recent_changes();
     html! { @if changes.is_empty() { p.none { (text("operators.no_changes")) } } @else {
         ol.events { @for change in changes.iter().rev() { li {

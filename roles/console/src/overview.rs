@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::faults::{self, HealthInputs};
 use rollcall_admin::node::{ClusterFacts, NodeFacts, NodePhase};
 use rollcall_admin::queries::gather::{member_counts, stats};
@@ -42,7 +42,7 @@ const STAGE_KEYS: [&str; STAGES.len()] = [
 ];
 
 /// `/console`.
-pub async fn page(context: &PageContext<'_>) -> Markup {
+pub async fn page(context: &PageContext<'_>) -> Html {
     let facts = context.node.facts();
     let cluster = context.node.cluster();
     let pressure = ClusterPressure::gather(context.node);
@@ -83,7 +83,7 @@ fn health(
     facts: &NodeFacts,
     cluster: Option<&ClusterFacts>,
     silent: &[NodeId],
-) -> Markup {
+) -> Html {
     let reasons = faults::all(HealthInputs {
         facts,
         cluster,
@@ -120,7 +120,7 @@ fn health(
 }
 
 /// A banner with warnings that are no faults, if there are any.
-fn warnings(title: &str, warnings: &[Message]) -> Markup {
+fn warnings(title: &str, warnings: &[Message]) -> Html {
     html! { @if !warnings.is_empty() { section.warnings {
         h2 { (title) }
         ul { @for warning in warnings { li { (translated(warning)) } } }
@@ -135,7 +135,7 @@ fn tiles(
     nodes: &BTreeMap<NodeId, CoreCounts>,
     totals: Option<ServiceTotals>,
     is_complete: bool,
-) -> Markup {
+) -> Html {
     let local = CoreCounts {
         connections: stats.connections,
 
@@ -166,7 +166,7 @@ fn tiles(
 }
 
 /// The table of push latencies.
-fn latency(stats: &Stats) -> Markup {
+fn latency(stats: &Stats) -> Html {
     let stages = STAGE_KEYS.map(text).into_iter().zip(STAGES.map(|(_, stage)| stage(stats)));
     let stages = stages.filter(|(_, times)| times.count() > 0);
     let stages: Vec<_> = stages.collect();
@@ -192,7 +192,7 @@ fn time(times: &Histogram, part: f64) -> String {
     times.quantile(part).map_or_else(|| "–".to_owned(), figures::latency)
 }
 
-fn events(context: &PageContext<'_>) -> Markup {
+fn events(context: &PageContext<'_>) -> Html {
     let history = context.history.borrow();
     html! { @if !history.events.is_empty() {
         h2 { (text("overview.events")) }

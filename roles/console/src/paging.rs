@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits::CONSOLE_ROWS_MAX;
 use rollcall_core::query::contains_ignoring_case;
@@ -61,7 +61,7 @@ impl List {
         self,
         context: &PageContext<'_>,
         rows: &'r [T],
-    ) -> Result<(&'r [T], Markup), ApiError> {
+    ) -> Result<(&'r [T], Html), ApiError> {
         let (range, links) = self.range(context, rows.len())?;
         Ok((&rows[range], links))
     }
@@ -72,7 +72,7 @@ impl List {
         self,
         context: &PageContext<'_>,
         count: usize,
-    ) -> Result<(Range<usize>, Markup), ApiError> {
+    ) -> Result<(Range<usize>, Html), ApiError> {
         let offset =
             context.value(self.offset).map_or(Ok(0), str::parse::<usize>).map_err(|_| {
                 ApiError::Parameter {
@@ -102,8 +102,8 @@ impl List {
         context: &PageContext<'_>,
         mut rows: Vec<T>,
         row_text: impl Fn(&T) -> String,
-        render: impl Fn(&[T]) -> Markup,
-    ) -> Result<Markup, ApiError> {
+        render: impl Fn(&[T]) -> Html,
+    ) -> Result<Html, ApiError> {
         let filter = context.value(self.name);
         if let Some(filter) = filter {
             rows.retain(|row| contains_ignoring_case(&row_text(row), filter));
@@ -118,7 +118,7 @@ impl List {
     }
 
     /// The form for the filter text.
-    pub(crate) fn form(self, context: &PageContext<'_>, label: &str) -> Markup {
+    pub(crate) fn form(self, context: &PageContext<'_>, label: &str) -> Html {
         html! { form.search role="search" action={ (context.path()) "#" (self.name) } {
             @for (name, value) in context.params.pairs().filter(|it| self.is_kept(it.0) && it.0 != self.name) {
                 input type="hidden" name=(name) value=(value);

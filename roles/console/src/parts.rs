@@ -1,6 +1,6 @@
 //! Page fragments that several pages share.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_base::http::time::utc;
 use rollcall_core::limits;
 use rollcall_protocol::model::names::{DataInfoId, Name};
@@ -13,7 +13,7 @@ use super::{PageContext, figures, link};
 const PROMPT_SECONDS_MAX: u64 = 5;
 
 /// Content that the script refreshes every `every_seconds` while the page is visible.
-pub(crate) fn live(every_seconds: u64, content: Markup) -> Markup {
+pub(crate) fn live(every_seconds: u64, content: Html) -> Html {
     html! { div #live data-every=(every_seconds) {
         @if every_seconds > PROMPT_SECONDS_MAX { p.soft.interval { (sentence!("part.interval", span = figures::span(every_seconds * 1_000))) } }
         (content)
@@ -21,7 +21,7 @@ pub(crate) fn live(every_seconds: u64, content: Markup) -> Markup {
 }
 
 /// A section with its title, and possibly a count, at the side.
-pub(crate) fn pane(title: &str, count: Option<usize>, content: &Markup) -> Markup {
+pub(crate) fn pane(title: &str, count: Option<usize>, content: &Html) -> Html {
     html! { section.pane {
         h2 { (title) @if let Some(count) = count { " " span.soft { (figures::count(count as u64)) } } }
         div { (content) }
@@ -29,13 +29,13 @@ pub(crate) fn pane(title: &str, count: Option<usize>, content: &Markup) -> Marku
 }
 
 /// A time in UTC, which the script shows in the browser's time zone.
-pub(crate) fn time(at_ms: u64) -> Markup {
+pub(crate) fn time(at_ms: u64) -> Html {
     let time = utc(at_ms);
     html! { time datetime=(time) { (time) } }
 }
 
 /// How long ago something happened, with the [`time`] as its tooltip.
-pub(crate) fn age(now_ms: u64, at_ms: u64) -> Markup {
+pub(crate) fn age(now_ms: u64, at_ms: u64) -> Html {
     let time = utc(at_ms);
     html! { time.age datetime=(time) title=(time) { (figures::ago(now_ms, at_ms)) } }
 }
@@ -46,7 +46,7 @@ pub(crate) fn service_link(id: &DataInfoId) -> String {
 }
 
 /// A service name with its last segment emphasized, and line breaks allowed after each dot.
-pub(crate) fn name(data_id: &str) -> Markup {
+pub(crate) fn name(data_id: &str) -> Html {
     let package = data_id.split(':').next().unwrap_or_default();
     let (package, own) = data_id.split_at(package.rfind('.').map_or(0, |dot| dot + 1));
     html! {
@@ -56,7 +56,7 @@ pub(crate) fn name(data_id: &str) -> Markup {
 }
 
 /// Badges for the group and namespace, unless they are the defaults.
-pub(crate) fn scope_badges(context: &PageContext<'_>, id: &DataInfoId) -> Markup {
+pub(crate) fn scope_badges(context: &PageContext<'_>, id: &DataInfoId) -> Html {
     let usual = DataInfoId::new("", "", "");
     html! { span.belongs {
         @if id.group() != usual.group() { " " span.badge title=(text("common.group")) { (id.group()) } }
@@ -65,7 +65,7 @@ pub(crate) fn scope_badges(context: &PageContext<'_>, id: &DataInfoId) -> Markup
 }
 
 /// A notice naming the nodes that did not respond, so that incomplete results are recognizable.
-pub(crate) fn unresponsive_notice(nodes: &[Name]) -> Markup {
+pub(crate) fn unresponsive_notice(nodes: &[Name]) -> Html {
     html! { @if !nodes.is_empty() {
         p.notice { (match nodes {
             [one] if one.is_empty() => sentence!("part.this_node_unresponsive"),
@@ -75,12 +75,12 @@ pub(crate) fn unresponsive_notice(nodes: &[Name]) -> Markup {
 }
 
 /// A note below a list of `count` recent events, if the list is full.
-pub(crate) fn older_events_notice(count: usize) -> Markup {
+pub(crate) fn older_events_notice(count: usize) -> Html {
     html! { @if count >= limits::CONSOLE_EVENTS_MAX { p.soft { (sentence!("part.older_events", count = count)) } } }
 }
 
 /// Links to the first and the next page.
-pub(crate) fn pagination(is_later_page: bool, first: String, next: Option<String>) -> Markup {
+pub(crate) fn pagination(is_later_page: bool, first: String, next: Option<String>) -> Html {
     html! { @if is_later_page || next.is_some() { nav.pages aria-label=(text("common.pagination")) {
         @if is_later_page { a href=(first) { (text("part.first_page")) } }
         @if let Some(next) = next { a rel="next" href=(next) { (text("common.next_page")) } }
@@ -88,7 +88,7 @@ pub(crate) fn pagination(is_later_page: bool, first: String, next: Option<String
 }
 
 /// Explains to a read-only user how to get permission for changes.
-pub(crate) fn read_only_notice(context: &PageContext<'_>) -> Markup {
+pub(crate) fn read_only_notice(context: &PageContext<'_>) -> Html {
     let user = &context.user;
     html! { p.soft {
         @if user.is_signed_in { (text("part.not_allowed")) }
@@ -98,7 +98,7 @@ pub(crate) fn read_only_notice(context: &PageContext<'_>) -> Markup {
 }
 
 /// The confirmation shown after a change.
-pub(crate) fn done_notice(affected: u64) -> Markup {
+pub(crate) fn done_notice(affected: u64) -> Html {
     html! { p.notice.well role="status" {
         (match affected {
             0 => sentence!("common.done"),

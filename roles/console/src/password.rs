@@ -1,7 +1,7 @@
 //! The page on which users change their own password, and the fields in which any password is chosen.
 
 use hyper::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_base::config::MaskedString;
 use rollcall_base::config::password_text::check_password;
@@ -61,7 +61,7 @@ pub fn render(context: &PageContext<'_>, error: Option<&ApiError>) -> HttpRespon
 }
 
 /// The fields that [`new_password`] reads.
-pub(super) fn new_fields() -> Markup {
+pub(super) fn new_fields() -> Html {
     html! { @for (name, label) in [("password", "own_password.new"), ("repeatedPassword", "own_password.repeat")] {
         label { span { (text(label)) } input type="password" name=(name) required autocomplete="new-password"; }
     } }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::figures;
 use super::history::{LoadSample, RecentHistory};
@@ -17,7 +17,7 @@ const FULL_WIDTH_VALUES: usize = 13;
 const RATE_WINDOW: Duration = Duration::from_secs(4);
 
 /// Charts of the node's load over the last minutes, with the current values.
-pub(crate) fn recent_load(history: &RecentHistory, now: Option<&LoadSample>) -> Markup {
+pub(crate) fn recent_load(history: &RecentHistory, now: Option<&LoadSample>) -> Html {
     let samples: Vec<LoadSample> = history.samples.iter().copied().collect();
     let pairs = samples.iter().zip(samples.iter().skip(1));
     let rates = |counter: fn(&LoadSample) -> u64| {
@@ -45,7 +45,7 @@ fn rate(one: &LoadSample, next: &LoadSample, counter: impl Fn(&LoadSample) -> u6
     more as f64 / next.at.since(one.at).as_secs_f64().max(0.001)
 }
 
-fn line(name: &str, unit: &str, values: &[f64], now: Option<String>) -> Markup {
+fn line(name: &str, unit: &str, values: &[f64], now: Option<String>) -> Html {
     let top = values.iter().copied().fold(1.0, f64::max);
     let step = WIDTH / (values.len().max(FULL_WIDTH_VALUES) - 1) as f64;
     let left = WIDTH - step * values.len().saturating_sub(1) as f64;
@@ -70,7 +70,7 @@ fn line(name: &str, unit: &str, values: &[f64], now: Option<String>) -> Markup {
 
 /// A bar up to the 99th percentile with a mark at the median. The scale is logarithmic, because
 /// stages differ by orders of magnitude.
-pub(crate) fn bar(half: Option<u64>, most: Option<u64>, longest: u64) -> Markup {
+pub(crate) fn bar(half: Option<u64>, most: Option<u64>, longest: u64) -> Html {
     let shortest = 500_f64.ln();
     let position =
         |nanos: u64| ((nanos as f64).ln() - shortest) / ((longest as f64).ln() - shortest) * 100.0;
@@ -83,7 +83,7 @@ pub(crate) fn bar(half: Option<u64>, most: Option<u64>, longest: u64) -> Markup 
 }
 
 /// A bar that shows `part` as a fraction of `whole`.
-pub(crate) fn share(part: usize, whole: usize) -> Markup {
+pub(crate) fn share(part: usize, whole: usize) -> Html {
     let part = part as f64 / whole.max(1) as f64 * 100.0;
     html! { svg.share viewBox="0 0 100 2" preserveAspectRatio="none" role="img" aria-label=(sentence!("overview.balanced", percent = format!("{part:.0}"))) {
         rect.most x="0" y="0" height="2" width="100" {}

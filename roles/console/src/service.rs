@@ -1,6 +1,6 @@
 //! The page of one service, with its instances, history, publishers and subscribers.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::auth::member::check_addresses;
 use rollcall_admin::queries::survey::service::{ClusterService, Registrant};
 use rollcall_base::http::params::data_info_id;
@@ -14,7 +14,7 @@ use super::texts::{sentence, text};
 use super::{PageContext, figures, instances, link, parts, services, timeline};
 
 /// `/console/service?id=&instances=&state=&offset=`.
-pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let id = data_info_id("id", context.value("id").ok_or(ApiError::missing("id"))?)?;
     if let Err(denied) = check_addresses(context.node, &id) {
         let form = context.may_change(&id).then(|| instances::address_form(&id)).ok_or(denied)?;
@@ -45,7 +45,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
     })
 }
 
-fn heading(context: &PageContext<'_>, id: &DataInfoId) -> Markup {
+fn heading(context: &PageContext<'_>, id: &DataInfoId) -> Html {
     html! {
         p.path { a href="/console/services" { (text("services.title")) } span.soft { " / " (Namespace::OfService.show(context, id.instance_id())) " / " (id.group()) } }
         h1.name { (parts::name(id.data_id())) }
@@ -74,7 +74,7 @@ struct RegistrantTable {
     side: RegistrationSide,
     list: List,
     columns: [&'static str; 2],
-    cells: fn(&Registrant) -> [Markup; 2],
+    cells: fn(&Registrant) -> [Html; 2],
 }
 
 const PUBLISHERS: RegistrantTable = RegistrantTable {
@@ -116,7 +116,7 @@ async fn registrants(
     context: &PageContext<'_>,
     layout: &RegistrantTable,
     service: &mut ClusterService<'_>,
-) -> Result<Markup, ApiError> {
+) -> Result<Html, ApiError> {
     let (count, version) = match layout.side {
         RegistrationSide::Publisher => (service.publishers, None),
         RegistrationSide::Subscriber => (service.subscribers, Some(service.version)),
@@ -144,7 +144,7 @@ fn row(
     layout: &RegistrantTable,
     registrant: &Registrant,
     version: Option<i64>,
-) -> Markup {
+) -> Html {
     let address = registrant.address.to_string();
     let since_ms = u64::try_from(registrant.since_ms).unwrap_or_default();
     let [first, second] = (layout.cells)(registrant);
@@ -160,7 +160,7 @@ fn row(
     } }
 }
 
-fn acknowledgement(context: &PageContext<'_>, subscriber: &Registrant, current: i64) -> Markup {
+fn acknowledgement(context: &PageContext<'_>, subscriber: &Registrant, current: i64) -> Html {
     let Some((version, at_ms)) = subscriber.acknowledged else {
         return html! { span.soft { (text("service.nothing_acknowledged")) } };
     };

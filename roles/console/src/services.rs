@@ -1,7 +1,7 @@
 //! The services page: a search over all nodes by name, namespace, group, provider address and health,
 //! with sorting and totals. Each page takes one incremental scan, which does not delay clients.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::queries::survey::health::HealthFilter;
 use rollcall_admin::queries::survey::listing::{
     FoundService, ServiceListing, ServiceOrder, ServiceSearch, count_instances,
@@ -28,7 +28,7 @@ const HEALTH_LABELS: [(HealthFilter, &str); 3] = [
 ];
 
 /// `/console/services?named=&instanceId=&group=&address=&health=&sort=&reverse=&offset=`.
-pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let search = ServiceSearch::from_params(context.params)?;
     let mut listing = ServiceListing::find(context.node, &search).await?;
     let (shown, links) = SERVICES.page(context, &listing.services)?;
@@ -49,7 +49,7 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
                 @else if context.node.scope().is_some() { (text("services.none_visible")) }
                 @else { (text("services.none")) } }
         } @else {
-            (totals(&listing.totals))
+            (total_tiles(&listing.totals))
             div.wide { table {
                 thead { tr {
                     (column(context, &search, ServiceOrder::Name, text("common.service")))
@@ -97,7 +97,7 @@ pub(super) async fn totals(context: &PageContext<'_>) -> Option<ServiceTotals> {
     totals
 }
 
-fn form(context: &PageContext<'_>, search: &ServiceSearch, listing: &ServiceListing<'_>) -> Markup {
+fn form(context: &PageContext<'_>, search: &ServiceSearch, listing: &ServiceListing<'_>) -> Html {
     let namespaces = listing.namespaces.iter().map(|(id, count)| (id.as_str(), Some(*count)));
     let groups = listing.groups.iter().map(|(value, count)| Choice {
         value,
@@ -121,7 +121,7 @@ fn form(context: &PageContext<'_>, search: &ServiceSearch, listing: &ServiceList
     } }
 }
 
-fn totals(totals: &ServiceTotals) -> Markup {
+fn total_tiles(totals: &ServiceTotals) -> Html {
     html! { p.facts.totals {
         (total(totals.services, "services.service_count_one", "services.service_count_many"))
         (registrant_totals(totals.publishers, totals.subscribers))
@@ -129,14 +129,14 @@ fn totals(totals: &ServiceTotals) -> Markup {
 }
 
 /// The numbers of publishers and subscribers, for a line of facts.
-pub(super) fn registrant_totals(publishers: u64, subscribers: u64) -> Markup {
+pub(super) fn registrant_totals(publishers: u64, subscribers: u64) -> Html {
     html! {
         (total(publishers, "services.publisher_count_one", "services.publisher_count_many"))
         (total(subscribers, "services.subscriber_count_one", "services.subscriber_count_many"))
     }
 }
 
-fn total(count: u64, singular: &'static str, plural: &'static str) -> Markup {
+fn total(count: u64, singular: &'static str, plural: &'static str) -> Html {
     let key = if count == 1 { singular } else { plural };
     html! { span { (sentence!(key, count = html! { b { (figures::count(count)) } })) } }
 }
@@ -147,7 +147,7 @@ fn column(
     search: &ServiceSearch,
     order: ServiceOrder,
     title: &str,
-) -> Markup {
+) -> Html {
     let is_current = search.order == order;
     let is_ascending =
         matches!(order, ServiceOrder::Name | ServiceOrder::Health) != search.is_reversed;
@@ -159,7 +159,7 @@ fn column(
     } }
 }
 
-fn row(context: &PageContext<'_>, service: &FoundService, freshness: &Freshness) -> Markup {
+fn row(context: &PageContext<'_>, service: &FoundService, freshness: &Freshness) -> Html {
     let FoundService { id, summary, .. } = service;
     html! { tr {
         th scope="row" {
@@ -182,7 +182,7 @@ fn row(context: &PageContext<'_>, service: &FoundService, freshness: &Freshness)
 }
 
 /// How long ago a version was issued.
-pub fn changed(context: &PageContext<'_>, version: i64) -> Markup {
+pub fn changed(context: &PageContext<'_>, version: i64) -> Html {
     let number = DatumVersion::new(u64::try_from(version).unwrap_or_default());
     html! { @match number.issued_ms() {
         Some(given_ms) => span title=(sentence!("common.version_version", version = version)) { (figures::ago(context.now_ms, given_ms)) },

@@ -4,7 +4,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::operations::settings::require_current;
 use rollcall_base::http::reply::ApiError;
 use rollcall_protocol::message;
@@ -35,7 +35,7 @@ impl Shown {
     }
 
     /// The same as a field of the form.
-    pub(crate) fn field(&self) -> Markup {
+    pub(crate) fn field(&self) -> Html {
         html! { input type="hidden" name=(PARAMETER) value=(self.0); }
     }
 

@@ -1,7 +1,7 @@
 //! The sign-in page, which exchanges a password for a ticket so that the browser does not store the
 //! password.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::auth::tickets::Account;
 use rollcall_base::config::redaction::{redact_echo, redact_url};
 
@@ -9,7 +9,7 @@ use super::texts::{sentence, text};
 use super::{PageContext, SIGN_IN, callers};
 
 /// `/console/sign-in`. `why` is the error of the previous attempt.
-pub(crate) fn page(context: &PageContext<'_>, why: Option<&str>) -> Markup {
+pub(crate) fn page(context: &PageContext<'_>, why: Option<&str>) -> Html {
     // A name with a colon may be `NAME:PASSWORD`, as commands take it.
     let name = why.and(context.params.raw("username")).filter(|it| !it.contains(':'));
     let name = name.map(redact_echo).filter(|it| !it.is_empty());

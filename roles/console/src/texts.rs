@@ -17,7 +17,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use maud::{Markup, PreEscaped, Render};
+use maud::{Html, Output, ToHtml};
 use rollcall_protocol::message::ToMessage;
 
 use super::language::Language;
@@ -31,7 +31,7 @@ type Catalog = BTreeMap<&'static str, &'static str>;
 /// Renders the text with a key, and with values that are given as `name = value`.
 macro_rules! sentence {
     ($key:expr $(, $name:ident = $value:expr)* $(,)?) => {
-        $crate::texts::fill($key, &[$((stringify!($name), &$value as &dyn maud::Render)),*])
+        $crate::texts::fill($key, &[$((stringify!($name), &$value as &dyn maud::ToHtml)),*])
     };
 }
 pub(crate) use sentence;
@@ -61,48 +61,55 @@ pub(crate) fn texts_in(prefix: &'static str) -> impl Iterator<Item = (&'static s
 }
 
 /// See [`sentence`].
-pub(crate) fn fill(key: &'static str, values: &[(&str, &dyn Render)]) -> Markup {
-    let mut out = String::new();
-    write(text(key), values, &mut out);
-    PreEscaped(out)
+pub(crate) fn fill(key: &'static str, values: &[(&str, &dyn ToHtml)]) -> Html {
+    Template(text(key), values).to_html()
 }
 
-fn write(mut template: &str, values: &[(&str, &dyn Render)], out: &mut String) {
+/// A text with markup, and the values of its placeholders.
+struct Template<'a>(&'a str, &'a [(&'a str, &'a dyn ToHtml)]);
+
+impl ToHtml for Template<'_> {
+    fn append_html_to(&self, out: &mut Output) {
+        write(self.0, self.1, out);
+    }
+}
+
+fn write(mut template: &str, values: &[(&str, &dyn ToHtml)], out: &mut Output) {
     let find = |name: &str| values.iter().find(|it| it.0 == name).map(|it| it.1);
     while let Some(start) = template.find(['{', '`', '[']) {
         let (plain, marked) = template.split_at(start);
-        plain.render_to(out);
+        out.push(plain);
         let (mark, rest) = marked.split_at(1);
         template = if mark == "{"
             && let Some((name, rest)) = rest.split_once('}')
             && let Some(value) = find(name)
         {
-            value.render_to(out);
+            out.push(value);
             rest
         } else if mark == "`"
             && let Some((code, rest)) = rest.split_once('`')
         {
-            out.push_str("<code>");
+            out.push_already_escaped("<code>");
             write(code, values, out);
-            out.push_str("</code>");
+            out.push_already_escaped("</code>");
             rest
         } else if mark == "["
             && let Some((label, rest)) = rest.split_once(']')
             && let Some((name, rest)) = rest.strip_prefix('(').and_then(|it| it.split_once(')'))
             && let Some(target) = find(name)
         {
-            out.push_str("<a href=\"");
-            target.render_to(out);
-            out.push_str("\">");
+            out.push_already_escaped("<a href=\"");
+            out.push(target);
+            out.push_already_escaped("\">");
             write(label, values, out);
-            out.push_str("</a>");
+            out.push_already_escaped("</a>");
             rest
         } else {
-            out.push_str(mark);
+            out.push(mark);
             rest
         };
     }
-    template.render_to(out);
+    out.push(template);
 }
 
 /// An error, a warning or a status that the API also reports, in the console's words.

@@ -3,7 +3,7 @@
 mod cursor;
 mod details;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::operations::history::{self, node_name};
 use rollcall_base::http::history::parse_filter;
 use rollcall_base::http::reply::ApiError;
@@ -46,7 +46,7 @@ const WHOLE_NAME: &str = "exact";
 const SCOPE: [&str; 4] = ["group", "instanceId", "namespace", WHOLE_NAME];
 
 /// `/console/history`, with the parameters of `/api/history`.
-pub async fn page(context: &PageContext<'_>) -> Markup {
+pub async fn page(context: &PageContext<'_>) -> Html {
     let is_service_part = context.value("service").is_some() && context.value(WHOLE_NAME).is_none();
     let search = parse_filter(context.params, context.now_ms)
         .map(|filter| HistoryFilter { is_service_part, ..filter })
@@ -75,7 +75,7 @@ pub async fn page(context: &PageContext<'_>) -> Markup {
 }
 
 /// The latest changes of a service.
-pub(super) async fn recent(context: &PageContext<'_>, service: &DataInfoId) -> Markup {
+pub(super) async fn recent(context: &PageContext<'_>, service: &DataInfoId) -> Html {
     let filter = HistoryFilter {
         since_ms: context.now_ms.saturating_sub(RECENT_MS),
         limit: RECENT_ROWS,
@@ -95,7 +95,7 @@ pub(super) async fn recent(context: &PageContext<'_>, service: &DataInfoId) -> M
     } }
 }
 
-fn problem(error: &ApiError) -> Markup {
+fn problem(error: &ApiError) -> Html {
     html! { p.notice role="alert" { (translated(error)) } }
 }
 
@@ -105,7 +105,7 @@ async fn results(
     context: &PageContext<'_>,
     filter: HistoryFilter,
     cursor: Option<HistoryCursor>,
-) -> Markup {
+) -> Html {
     let history = match history::search(context.node, filter).await {
         Ok(history) => history,
         Err(why) => {
@@ -150,7 +150,7 @@ fn page_link(context: &PageContext<'_>, cursor: HistoryCursor) -> String {
     link(PATH, &given)
 }
 
-fn row(context: &PageContext<'_>, entry: &HistoryEntry, shows_service: bool) -> Markup {
+fn row(context: &PageContext<'_>, entry: &HistoryEntry, shows_service: bool) -> Html {
     let class = match entry.change {
         Change::Added | Change::Healthy | Change::Online => "came",
         Change::Removed | Change::Unhealthy | Change::Offline => "went",

@@ -1,6 +1,6 @@
 //! The link that leads from an error back to what the request was about.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_base::config::redaction::redact_url;
 use rollcall_base::http::params::Params;
 use rollcall_protocol::model::names::DataInfoId;
@@ -23,7 +23,7 @@ const LISTS: [(&[&str], &str, &str); 6] = [
 ];
 
 /// `request` is the path and the query of the request that has failed.
-pub(super) fn links(request: &str) -> Markup {
+pub(super) fn links(request: &str) -> Html {
     let (path, query) = request.split_once('?').unwrap_or((request, ""));
     let is_list = |(starts, list, _): &(&[&str], &str, _)| {
         starts.iter().any(|it| path.starts_with(it)) && (path != *list || !query.is_empty())

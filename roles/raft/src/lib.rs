@@ -7,5 +7,6 @@
 pub mod database;
 pub mod dialer;
 pub mod encryption;
+#[expect(clippy::result_large_err, reason = "openraft's traits require its error types")]
 pub mod raft;
 pub mod store;

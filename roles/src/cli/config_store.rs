@@ -190,7 +190,7 @@ fn content_request(
     fields["description"] = args.description.as_deref().into();
     fields["tags"] = args.tags.as_deref().into();
     fields["encryptedDataKey"] = args.encrypted_data_key.as_deref().into();
-    fields["encrypt"] = Some(true).filter(|_| aes::is_aes_name(key.data_id())).into();
+    fields["encrypt"] = aes::is_aes_name(key.data_id()).then_some(true).into();
     // A node refuses the fields that its release does not know, even if they are null.
     if let Some(fields) = fields.as_object_mut() {
         fields.retain(|_, value| !value.is_null());

@@ -1,6 +1,6 @@
 module rollcall/tests/clients/go
 
-go 1.22
+go 1.27
 
 require github.com/nacos-group/nacos-sdk-go/v2 v2.3.5
 

@@ -1,6 +1,6 @@
 module rollcall/tests/clients/h2spec
 
-go 1.22
+go 1.27
 
 require github.com/summerwind/h2spec v2.2.1+incompatible
 

@@ -78,7 +78,7 @@
           <artifactId>maven-compiler-plugin</artifactId>
           <version>3.11.0</version>
           <configuration>
-            <release>17</release>
+            <release>25</release>
             <excludes>
               <!-- For the modules that have SOFARPC, Dubbo, Spring, and Nacos. -->
               <exclude>rollcall/RpcDriver.java</exclude>

@@ -1,6 +1,6 @@
 module rollcall/tests/clients/oidc
 
-go 1.22
+go 1.27
 
 require github.com/oauth2-proxy/mockoidc v0.0.0-20240214162133-caebfff84d25
 

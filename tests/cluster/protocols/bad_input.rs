@@ -215,7 +215,7 @@ fn a_registration_without_a_version_is_refused_permanently(cores: usize) {
     let version = b"L\x01\x02\x03\x04\x05\x06\x07\x08";
     let at =
         request.content.windows(9).position(|bytes| bytes == version).expect("the encoded version");
-    request.content.splice(at..at + 9, [b'N']);
+    request.content.splice(at..at + 9, *b"N");
 
     client.send_bytes(&request.encode());
 

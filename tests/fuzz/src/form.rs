@@ -69,7 +69,7 @@ fn model(bytes: &[u8]) -> Option<Vec<(String, String)>> {
     let mut pairs = Vec::new();
     let mut parts = [Vec::new(), Vec::new()];
     let mut part = 0;
-    let mut input = bytes.iter().copied().chain([b'&']);
+    let mut input = bytes.iter().copied().chain(*b"&");
     while let Some(byte) = input.next() {
         match byte {
             b'&' if part == 0 && parts[0].is_empty() => {}

@@ -79,7 +79,7 @@ impl BlockPool {
     /// An empty block, unless all are in use. It never waits for another thread.
     pub fn take(self: &Arc<Self>, series: Series) -> Option<Block> {
         let one_more = |count: usize| (count < self.blocks_max).then_some(count + 1);
-        self.in_use.fetch_update(Relaxed, Relaxed, one_more).ok()?;
+        self.in_use.try_update(Relaxed, Relaxed, one_more).ok()?;
         let reused = self.spare.try_lock().ok().and_then(|mut spare| {
             spare.charge.set(self.charged_bytes());
             spare.buffers.pop()

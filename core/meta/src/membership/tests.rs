@@ -231,8 +231,8 @@ fn the_last_node_keeps_its_clients_while_the_others_are_down_or_restarting() {
         cluster.run(3_000);
 
         cluster.leader = None;
-        for node in 1..count {
-            cluster.nodes[node].faults.insert(Fault::Dead);
+        for node in &mut cluster.nodes[1..count] {
+            node.faults.insert(Fault::Dead);
         }
         cluster.run(100_000);
         cluster.nodes[1].faults = [Fault::CutOff].into();

@@ -97,9 +97,9 @@ impl<'a> DnsQuestion<'a> {
     }
 
     /// The labels of the queried name that precede `domain`, or `None` if the name is outside it.
-    pub fn labels_in(&self, domain: &Name) -> Option<SmallVec<[&'a [u8]; 8]>> {
+    pub fn labels_in(&self, domain: &Name) -> Option<SmallVec<&'a [u8], 8>> {
         let mut reader = Reader(&self.echo.raw[HEADER_BYTES..]);
-        let mut labels = SmallVec::<[&[u8]; 8]>::new();
+        let mut labels = SmallVec::<&[u8], 8>::new();
         while let [length @ 1..=63] = reader.array()? {
             labels.push(reader.take(length.into())?);
         }

@@ -132,9 +132,9 @@ impl<'a> DnsResponse<'a> {
         header[3] = (header[3] & CHECKING_DISABLED) | code.low();
         let questions = usize::from(self.echo.raw.len() > HEADER_BYTES);
         let counts = [questions].into_iter().chain(self.counts);
-        for (field, count) in header[4..].chunks_exact_mut(2).zip(counts) {
+        for (field, count) in header[4..].as_chunks_mut().0.iter_mut().zip(counts) {
             // A message has fewer records than bytes.
-            field.copy_from_slice(&(count as u16).to_be_bytes());
+            *field = (count as u16).to_be_bytes();
         }
         !self.is_incomplete
     }

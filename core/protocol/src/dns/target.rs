@@ -33,7 +33,7 @@ pub enum DnsTarget {
     /// One of several services, if any exists.
     Services {
         /// The ways to read the name. The first whose service has providers counts.
-        readings: SmallVec<[ServiceName; 1]>,
+        readings: SmallVec<ServiceName, 1>,
         /// The name exists even without a service, because other names may end with it (RFC 8020).
         is_always_present: bool,
     },
@@ -75,7 +75,7 @@ impl DnsTarget {
 }
 
 /// Adds the readings of a name with a protocol label to its plain reading.
-fn add_srv_readings(labels: &[&[u8]], readings: &mut SmallVec<[ServiceName; 1]>) {
+fn add_srv_readings(labels: &[&[u8]], readings: &mut SmallVec<ServiceName, 1>) {
     let parent = |name| ServiceName { is_parent: true, ..name };
     let Some(at) = (1..labels.len()).find(|at| is_protocol(labels[*at])) else {
         if let [protocol, rest @ ..] = labels
@@ -98,7 +98,7 @@ fn add_srv_readings(labels: &[&[u8]], readings: &mut SmallVec<[ServiceName; 1]>)
     let unmarked = [&[first][..], &before[1..]].concat();
     let by_first_label = scope.and_then(|scope| ServiceName::in_scope(&unmarked, scope));
     let by_rest = ServiceName::parse(after).filter(|_| at == 1);
-    readings.insert_many(0, by_first_label.into_iter().chain(by_rest));
+    readings.splice(..0, by_first_label.into_iter().chain(by_rest));
 }
 
 impl ServiceName {
@@ -115,7 +115,7 @@ impl ServiceName {
 
     /// Returns `None` if a label does not unescape to UTF-8.
     fn in_scope(data_id: &[&[u8]], scope: &[&[u8]]) -> Option<Self> {
-        let mut parts: [SmallVec<[u8; 128]>; 3] = Default::default();
+        let mut parts: [SmallVec<u8, 128>; 3] = Default::default();
         let mut escaped_letters: [Vec<usize>; 3] = Default::default();
         for (index, label) in data_id.iter().enumerate() {
             if index > 0 {
@@ -190,7 +190,7 @@ fn strip_suffix<'a>(label: &'a [u8], suffix: &str) -> Option<&'a [u8]> {
 
 /// Appends the bytes that a label stands for to `text`, and the offsets of its escaped letters to
 /// `letters`.
-fn unescape(mut label: &[u8], text: &mut SmallVec<[u8; 128]>, letters: &mut Vec<usize>) {
+fn unescape(mut label: &[u8], text: &mut SmallVec<u8, 128>, letters: &mut Vec<usize>) {
     let digit = |byte: &u8| char::from(*byte).to_digit(16);
     while let [first, after_first @ ..] = label {
         if let [b'-', b'-', high, low, after_escape @ ..] = label

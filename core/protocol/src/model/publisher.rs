@@ -264,7 +264,7 @@ pub struct NotReplaced;
 /// order is the same on every node.
 #[derive(Clone, Debug, Default)]
 pub struct Publishers {
-    zones: SmallVec<[Zone; 1]>,
+    zones: SmallVec<Zone, 1>,
     /// The total size of the publishers' strings in a push.
     pushed_bytes: usize,
 }

@@ -53,7 +53,7 @@ pub enum NacosRequest<'a> {
     Publish {
         service: RequestedService<'a>,
         /// All of the client's instances of it.
-        instances: SmallVec<[Instance; 1]>,
+        instances: SmallVec<Instance, 1>,
         /// The instance that a deregistration names.
         removed: Option<Box<Instance>>,
         /// The request's `type` field, echoed in the response.
@@ -331,7 +331,7 @@ impl<'a> NacosRequest<'a> {
                 let operation = fields.operation([REGISTER, DEREGISTER])?;
                 let (instances, removed) = match (operation, fields.instance.take()) {
                     (DEREGISTER, named) => (SmallVec::new(), named.map(Box::new)),
-                    (_, Some(instance)) => (SmallVec::from_buf([instance]), None),
+                    (_, Some(instance)) => (SmallVec::from([instance]), None),
                     (_, None) => return Err(NacosRequestError::InvalidField("instance")),
                 };
                 let service = fields.service()?;

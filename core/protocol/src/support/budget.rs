@@ -209,7 +209,7 @@ impl MemoryBudget {
         // names.
         let limit = limit.max(2 * self.replayed.load(Relaxed));
         let more = |reserved: usize| reserved.checked_add(bytes).filter(|&sum| sum <= limit);
-        self.reserved.fetch_update(Relaxed, Relaxed, more).is_ok()
+        self.reserved.try_update(Relaxed, Relaxed, more).is_ok()
     }
 }
 

@@ -15,7 +15,7 @@ const RUN_MAX: usize = 128;
 #[derive(Clone, Debug)]
 pub struct SmallSet<T> {
     /// Sorted, non-empty runs of items.
-    runs: SmallVec<[Vec<T>; 1]>,
+    runs: SmallVec<Vec<T>, 1>,
     len: usize,
 }
 
@@ -150,7 +150,7 @@ impl<T: Ord> FromIterator<T> for SmallSet<T> {
 
 impl<T> IntoIterator for SmallSet<T> {
     type Item = T;
-    type IntoIter = std::iter::Flatten<smallvec::IntoIter<[Vec<T>; 1]>>;
+    type IntoIter = std::iter::Flatten<smallvec::IntoIter<Vec<T>, 1>>;
 
     fn into_iter(self) -> Self::IntoIter {
         self.runs.into_iter().flatten()

@@ -100,7 +100,7 @@ impl<'a> StreamSender<'a> {
         };
         let (after, dirty) = owned.advance();
         let (to, epoch) = (owned.position(), owned.epoch);
-        let streams: SmallVec<[ReplicaStream; 4]> = owned.streams.active().copied().collect();
+        let streams: SmallVec<ReplicaStream, 4> = owned.streams.active().copied().collect();
         if streams.is_empty() {
             return;
         }
@@ -114,7 +114,7 @@ impl<'a> StreamSender<'a> {
             entries.push(entry);
         }
         let hints = self.history.take_for_replicas(&entries);
-        let mut in_full = SmallVec::<[ReplicaStream; 4]>::new();
+        let mut in_full = SmallVec::<ReplicaStream, 4>::new();
         for stream in streams {
             if !hints.is_empty() {
                 let content = PeerPayload::Causes(hints.clone());

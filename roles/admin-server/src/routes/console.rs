@@ -2,7 +2,7 @@
 //! API.
 
 use hyper::Method;
-use maud::Markup;
+use maud::Html;
 use rollcall_admin::api::clients::PersistentChange::{Disable, Enable};
 use rollcall_admin::api::instances::OverrideAction;
 use rollcall_admin::api::{self, ApiCall, clients, switches};
@@ -252,7 +252,7 @@ fn transfers() -> Vec<PartialRoute> {
 }
 
 /// A GET route that shows the result of `content` in a frame.
-fn page<R: IntoResult<Markup>>(
+fn page<R: IntoResult<Html>>(
     path: &'static str,
     frame: Frame<'static>,
     content: impl AsyncFn(&PageContext<'_>) -> R + Constant,

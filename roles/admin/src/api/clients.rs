@@ -192,7 +192,7 @@ pub async fn in_this_zone(
         return Ok(reply::refused(Message::verbatim("ips is empty")));
     };
     let outcome = session_nodes::execute_in_zone(node, selector.into_one_time(action)).await?;
-    Ok(outcome.map_or_else(|why| reply::refused(why), applied))
+    Ok(outcome.map_or_else(reply::refused, applied))
 }
 
 /// `/api/clientManager/…` on the meta port: a persistent change on all session nodes.
@@ -254,7 +254,7 @@ fn invalid_entry() -> ApiError {
         "address_sides",
         "must be a list of {\"address\":…,\"pub\":…,\"sub\":…} with pub or sub set to true"
     );
-    ApiError::Parameter { name: "ips", why: why.into() }
+    ApiError::Parameter { name: "ips", why }
 }
 
 fn entry(client: &Value, format: SofaFormat) -> Result<OffApp, ApiError> {

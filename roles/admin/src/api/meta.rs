@@ -244,7 +244,7 @@ pub async fn apply(node: &dyn AdminNode, command: MetaCommand) -> Result<HttpRes
 
 /// The response to a change that may have been refused.
 pub(super) fn response(outcome: Result<(), Message>) -> HttpResponse {
-    outcome.map_or_else(|why| reply::refused(why), |()| reply::success())
+    outcome.map_or_else(reply::refused, |()| reply::success())
 }
 
 /// `/persistentData/query?dataInfoId=`.

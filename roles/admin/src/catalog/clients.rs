@@ -166,7 +166,7 @@ async fn ask_sessions<Q: PeerQuery>(
     let responses = results.into_iter().map(|(peer, result)| {
         let name = peer.name;
         let why = || format!("node {name} did not respond");
-        result.map_err(|_| unavailable(&why()))
+        result.map_err(|_| unavailable(why()))
     });
     responses.collect()
 }

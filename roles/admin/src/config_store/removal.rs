@@ -14,6 +14,7 @@ use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::editor::WriteError;
+use super::namespaces::NAMESPACES_DENIED;
 use super::{ConfigEditor, ScopedConfigs, rollback};
 use crate::operations::settings;
 
@@ -126,8 +127,16 @@ impl ConfigEditor<'_> {
     }
 }
 
+impl ScopedConfigs {
+    /// What the removal of a namespace removes, for a caller who may remove it.
+    pub fn leftovers(&self, namespace: &str) -> Result<Vec<Arc<ConfigEntry>>, ApiError> {
+        self.may_change_namespaces().ok_or(NAMESPACES_DENIED)?;
+        Ok(unlisted_leftovers(&self.node.configs(), namespace))
+    }
+}
+
 /// The drafts of a namespace, and its gray versions that belong to no entry.
-pub fn unlisted_leftovers(store: &ConfigStore, namespace: &str) -> Vec<Arc<ConfigEntry>> {
+fn unlisted_leftovers(store: &ConfigStore, namespace: &str) -> Vec<Arc<ConfigEntry>> {
     let gray = store.iter_gray().filter(|it| store.get(it.key()).is_none());
     store
         .iter_drafts()

@@ -239,7 +239,7 @@ impl<'a> AccessWriter<'a> {
         check_password(password.reveal())
             .map_err(|why| invalid(message!("part_password", "password"), why))?;
         let root = self.policy.root_secret.as_ref();
-        let root = root.ok_or_else(|| AccessError::Refused(checks::NO_ROOT_SECRET))?;
+        let root = root.ok_or(AccessError::Refused(checks::NO_ROOT_SECRET))?;
         Ok((root, password_hash(root, name, password.reveal().to_owned(), None).await?))
     }
 }

@@ -48,7 +48,7 @@ impl Sightings {
         }
         let take = |old| (old & PERIOD_MASK != period).then_some(mark);
         for slot in slots {
-            match slot.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take) {
+            match slot.try_update(Ordering::Relaxed, Ordering::Relaxed, take) {
                 Ok(_) => return Some(Sighting(Some(slot))),
                 Err(other) if other == mark => return None,
                 Err(_) => {}

@@ -120,7 +120,7 @@ impl HistoryStore {
     pub async fn search(&self, search: Search, is_standalone: bool) -> Option<HistoryPage> {
         let one_more = |count: usize| (count < limits::HISTORY_QUERIES_MAX).then_some(count + 1);
         let searches = &self.shared.searches;
-        searches.fetch_update(Relaxed, Relaxed, one_more).ok()?;
+        searches.try_update(Relaxed, Relaxed, one_more).ok()?;
         let permit = SearchPermit(self.clone());
         let search = rt::on_thread(move || permit.search(search, is_standalone));
         rt::timeout(self.shared.search_timeout, search).await??

@@ -1,6 +1,6 @@
 //! Turns the forms for users and roles into changes. One that can narrow access has a page with its dry run.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::auth::audit::with_detail;
 use rollcall_admin::operations::access::plan::RoleEdit;
@@ -221,7 +221,7 @@ async fn dry_run(
     Ok(access::change(context.node, &call.access, &change, options).await?)
 }
 
-fn subject(context: &PageContext<'_>, action: AccessAction, fields: &Params) -> Markup {
+fn subject(context: &PageContext<'_>, action: AccessAction, fields: &Params) -> Html {
     let [user, role, resource, access, _, _, pattern, _] =
         SUBJECTS.map(|name| trimmed(fields, name));
     let (members, may) = context
@@ -253,7 +253,7 @@ fn subject(context: &PageContext<'_>, action: AccessAction, fields: &Params) -> 
     }
 }
 
-fn confirmation_form(context: &PageContext<'_>, action: AccessAction, fields: &Params) -> Markup {
+fn confirmation_form(context: &PageContext<'_>, action: AccessAction, fields: &Params) -> Html {
     html! { form.stacked method="post" action=(state(context, fields).bind(action.path())) {
         @for name in SUBJECTS { @if let Some(value) = fields.raw(name) { input type="hidden" name=(name) value=(value); } }
         @if action == AccessAction::SetPassword { (password::new_fields()) }
@@ -350,7 +350,7 @@ fn failure(
     action: AccessAction,
     fields: &Params,
     error: &ApiError,
-    form: &Markup,
+    form: &Html,
 ) -> HttpResponse {
     let content = html! { section.ask {
         h1 { (action.title()) }

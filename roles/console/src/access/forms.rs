@@ -1,6 +1,6 @@
 //! The forms that create and bind users and roles. After a failure they keep `fields`, except for passwords.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_base::http::params::Params;
 use rollcall_meta_core::auth::AdminRole;
 
@@ -10,20 +10,20 @@ use crate::texts::text;
 use crate::{PageContext, password};
 
 /// A list of values with their labels.
-pub(super) fn select(label: &str, name: &str, options: &[(&str, &str)], fields: &Params) -> Markup {
+pub(super) fn select(label: &str, name: &str, options: &[(&str, &str)], fields: &Params) -> Html {
     html! { label { span { (label) } select name=(name) {
         @for (value, label) in options { option value=(value) selected[fields.raw(name) == Some(*value)] { (label) } }
     } } }
 }
 
-fn role_field(context: &PageContext<'_>, first: Option<(&str, &str)>, fields: &Params) -> Markup {
+fn role_field(context: &PageContext<'_>, first: Option<(&str, &str)>, fields: &Params) -> Html {
     let meta_state = context.node.meta();
     let roles = meta_state.roles().iter().map(|(name, _)| (name, name));
     select(text("access.role"), "role", &Vec::from_iter(first.into_iter().chain(roles)), fields)
 }
 
 /// `locks_out` asks to confirm that the first user locks out the clients without a key.
-pub(super) fn add_user(context: &PageContext<'_>, fields: &Params, locks_out: bool) -> Markup {
+pub(super) fn add_user(context: &PageContext<'_>, fields: &Params, locks_out: bool) -> Html {
     html! { form.stacked method="post" action=(AccessAction::AddUser.path()) autocomplete="off" {
         div.fields {
             label { span { (text("access.user_name")) } input name="user" value=[fields.raw("user")] required autocapitalize="none" spellcheck="false"; }
@@ -35,7 +35,7 @@ pub(super) fn add_user(context: &PageContext<'_>, fields: &Params, locks_out: bo
     } }
 }
 
-pub(super) fn add_role(fields: &Params) -> Markup {
+pub(super) fn add_role(fields: &Params) -> Html {
     let admin_roles = AdminRole::ALL.map(|it| (it.as_str(), admin_role_name(it)));
     html! { form.stacked method="post" action=(AccessAction::AddRole.path()) autocomplete="off" {
         div.fields {
@@ -48,7 +48,7 @@ pub(super) fn add_role(fields: &Params) -> Markup {
 }
 
 /// On the page of a user.
-pub(super) fn bind_role(context: &PageContext<'_>, user: &str) -> Markup {
+pub(super) fn bind_role(context: &PageContext<'_>, user: &str) -> Html {
     html! { @if context.node.meta().roles().iter().next().is_some() {
         form.search method="post" action=(AccessAction::Bind.path()) {
             input type="hidden" name="user" value=(user);
@@ -59,7 +59,7 @@ pub(super) fn bind_role(context: &PageContext<'_>, user: &str) -> Markup {
 }
 
 /// On the page of a role.
-pub(super) fn bind_user(role: &str) -> Markup {
+pub(super) fn bind_user(role: &str) -> Html {
     html! { form.search method="post" action=(AccessAction::Bind.path()) autocomplete="off" {
         input type="hidden" name="role" value=(role);
         input type="hidden" name="back" value="role";
@@ -69,7 +69,7 @@ pub(super) fn bind_user(role: &str) -> Markup {
 }
 
 /// On the page of a role. It leads to a confirmation.
-pub(super) fn admin_role(role: &str, current: AdminRole) -> Markup {
+pub(super) fn admin_role(role: &str, current: AdminRole) -> Html {
     html! {
         p.soft { (text("access.admin_role_note")) }
         form.search action=(AccessAction::SetAdminRole.path()) {

@@ -1,6 +1,6 @@
 //! The patterns of a role, as the commands also write them: their table, and the form that adds one.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
@@ -59,7 +59,7 @@ pub(super) fn parse(fields: &Params, permission: Permission) -> Result<Pattern, 
     Ok(Pattern::from(pattern.trim_end_matches("#@#*")))
 }
 
-pub(super) fn form(scope: &ScopeFields<'_>, role: &str, fields: &Params) -> Markup {
+pub(super) fn form(scope: &ScopeFields<'_>, role: &str, fields: &Params) -> Html {
     let options = Vec::from_iter(VALUES.into_iter().zip(TITLES.map(text)));
     html! { form.stacked method="post" action=(AccessAction::AddPattern.path()) autocomplete="off" {
         input type="hidden" name="role" value=(role);
@@ -72,7 +72,7 @@ pub(super) fn table(
     context: &PageContext<'_>,
     role: &str,
     patterns: &PatternSet,
-) -> Result<Markup, ApiError> {
+) -> Result<Html, ApiError> {
     let rows = Permission::ALL
         .into_iter()
         .enumerate()

@@ -1,6 +1,6 @@
 //! A permission of Nacos, `NAMESPACE:GROUP:TYPE/NAME` with an action, as the fields of a form and the cells of a row.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::auth::NacosPermission;
@@ -53,7 +53,7 @@ pub(super) fn parse(fields: &Params) -> Result<NacosPermission, ApiError> {
 }
 
 /// The form that adds a permission to a role.
-pub(super) fn form(scope: &ScopeFields<'_>, role: &str, fields: &Params) -> Markup {
+pub(super) fn form(scope: &ScopeFields<'_>, role: &str, fields: &Params) -> Html {
     html! { form.stacked method="post" action=(AccessAction::Grant.path()) autocomplete="off" {
         input type="hidden" name="role" value=(role);
         (scope.render(fields, &html! {
@@ -66,7 +66,7 @@ pub(super) fn form(scope: &ScopeFields<'_>, role: &str, fields: &Params) -> Mark
 }
 
 /// The namespace, the group, the kind, the name and the action.
-pub(super) fn cells(permission: &NacosPermission) -> Markup {
+pub(super) fn cells(permission: &NacosPermission) -> Html {
     let mut parts = permission.resource.splitn(3, ':');
     let [namespace, group, rest] = [(); 3].map(|()| parts.next().unwrap_or(ANY));
     let (kind, name) = rest.split_once('/').unwrap_or((ANY, rest));

@@ -1,6 +1,6 @@
 //! The list of roles, and the page of one with its permissions and members.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::operations::access::AccessError;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
@@ -23,7 +23,7 @@ const MEMBERS: List = List::new("users", "usersOffset");
 const PERMISSIONS: List = List::new("permissions", "permissionsOffset");
 
 /// `/console/roles?roles=&rolesOffset=`.
-pub async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn list(context: &PageContext<'_>) -> Result<Html, ApiError> {
     await_change(context).await?;
     let meta_state = context.node.meta();
     let roles: Vec<_> = meta_state.roles().iter().collect();
@@ -44,7 +44,7 @@ pub async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
 }
 
 /// `/console/role?role=`.
-pub async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn show(context: &PageContext<'_>) -> Result<Html, ApiError> {
     await_change(context).await?;
     let scope = ScopeFields::new(context).await;
     let (name, meta_state) = (name(context, "role")?, context.node.meta());
@@ -74,7 +74,7 @@ pub async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     })
 }
 
-fn permissions(role: &str, shown: &[&NacosPermission]) -> Markup {
+fn permissions(role: &str, shown: &[&NacosPermission]) -> Html {
     html! { div.wide { table {
         thead { tr {
             @for title in ["common.namespace", "common.timeline_group", "access.applies_to", "access.name", "access.action"] { th scope="col" { (text(title)) } }
@@ -91,7 +91,7 @@ fn permissions(role: &str, shown: &[&NacosPermission]) -> Markup {
     } } }
 }
 
-fn members(context: &PageContext<'_>, name: &str, role: &AccessRole) -> Result<Markup, ApiError> {
+fn members(context: &PageContext<'_>, name: &str, role: &AccessRole) -> Result<Html, ApiError> {
     let table = MEMBERS.show(context, role.members.iter().collect(), ToString::to_string, |shown| html! { div.wide { table {
         thead { tr { th scope="col" { (text("access.user")) } th scope="col" { span.unseen { (text("common.actions")) } } } }
         tbody { @for user in shown { tr {

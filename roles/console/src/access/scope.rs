@@ -1,6 +1,6 @@
 //! The namespace, the group and the name to which a new permission or pattern applies.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::queries::survey::listing::{ServiceListing, ServiceSearch};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
@@ -48,7 +48,7 @@ impl<'a> ScopeFields<'a> {
     }
 
     /// The fields, with `more` after them. `typed` is the form that has failed, or an empty one.
-    pub(super) fn render(&self, typed: &Params, more: &Markup) -> Markup {
+    pub(super) fn render(&self, typed: &Params, more: &Html) -> Html {
         let id = namespace_choice::chosen_in(typed);
         html! {
             div.fields {

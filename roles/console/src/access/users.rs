@@ -1,6 +1,6 @@
 //! The list of users, and the page of one. Keys with a generated secret are listed too, because they can have roles.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::operations::access::AccessError;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
@@ -22,7 +22,7 @@ const USERS: List = List::new("users", "usersOffset");
 const ROLES: List = List::new("roles", "rolesOffset");
 
 /// `/console/users?users=&usersOffset=`.
-pub async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn list(context: &PageContext<'_>) -> Result<Html, ApiError> {
     await_change(context).await?;
     let meta_state = context.node.meta();
     let names: Vec<_> = AccessKey::all(&meta_state).into_keys().collect();
@@ -38,7 +38,7 @@ pub async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     })
 }
 
-fn row(meta_state: &MetaState, name: &str) -> Markup {
+fn row(meta_state: &MetaState, name: &str) -> Html {
     html! { @if let Some(key) = EffectiveKey::find(meta_state, name) { tr {
         th scope="row" { a href=(user_link(name)) { (name) } }
         td.metadata { @for (index, role) in meta_state.roles().names_of(name).enumerate() {
@@ -58,7 +58,7 @@ fn credential(name: &str, key: &AccessKey) -> &'static str {
 }
 
 /// `/console/user?user=`.
-pub async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn show(context: &PageContext<'_>) -> Result<Html, ApiError> {
     await_change(context).await?;
     let (user, meta_state) = (name(context, "user")?, context.node.meta());
     let key = EffectiveKey::find(&meta_state, user).ok_or_else(|| ApiError::NoSuchItem {

@@ -1,6 +1,6 @@
 //! The MCP servers and A2A agents, with their versions, tools and endpoints.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::operations::overrides::instances_of;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::ai_registry::{AiIndex, AiKind};
@@ -18,7 +18,7 @@ const ENDPOINTS_SHOWN_MAX: usize = 10;
 const REFRESH_SECONDS: u64 = 10;
 
 /// `/console/configs/ai?offset=`.
-pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let offset = context.value("offset").map_or(Ok(0), str::parse::<usize>).map_err(|_| {
         ApiError::Parameter {
             name: "offset",
@@ -46,7 +46,7 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     Ok(html! { (heading(text("ai.title"))) (parts::live(REFRESH_SECONDS, list)) })
 }
 
-async fn item(context: &PageContext<'_>, namespace: &str, index: &AiIndex) -> Markup {
+async fn item(context: &PageContext<'_>, namespace: &str, index: &AiIndex) -> Html {
     let others = index.versions().rev().filter(|it| *it != index.latest());
     let versions = Vec::from_iter([index.latest()].into_iter().chain(others));
     let (shown, older) = versions.split_at(versions.len().min(VERSIONS_SHOWN_MAX));
@@ -65,7 +65,7 @@ async fn item(context: &PageContext<'_>, namespace: &str, index: &AiIndex) -> Ma
     } }
 }
 
-async fn row(context: &PageContext<'_>, namespace: &str, index: &AiIndex, version: &str) -> Markup {
+async fn row(context: &PageContext<'_>, namespace: &str, index: &AiIndex, version: &str) -> Html {
     let found = context.configs.view_ai(namespace, |view| match index.kind {
         AiKind::Server => view.server("", index.id(), version).map(|it| (it.tools(), it.backend())),
         AiKind::Agent => view.agent(index.name(), version, "").map(|it| (it.skills(), it.service)),
@@ -82,7 +82,7 @@ async fn row(context: &PageContext<'_>, namespace: &str, index: &AiIndex, versio
     } }
 }
 
-async fn endpoints(context: &PageContext<'_>, service: &NacosService) -> Markup {
+async fn endpoints(context: &PageContext<'_>, service: &NacosService) -> Html {
     let id = service.id();
     if !context.configs.lists_all
         && !context.member.is_some_and(|it| it.services.sees_addresses(&id))

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hyper::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::auth::audit::with_detail;
 use rollcall_admin::config_store::import;
@@ -84,7 +84,7 @@ pub(super) struct BatchForm<'a> {
     pub(super) store_label: &'static str,
     pub(super) store_path: &'static str,
     /// Renders the form around a preview or an error.
-    pub(super) render: &'a dyn Fn(&Markup) -> Markup,
+    pub(super) render: &'a dyn Fn(&Html) -> Html,
 }
 
 impl BatchFields {
@@ -111,7 +111,7 @@ impl BatchFields {
         })
     }
 
-    pub(super) fn conflict_field(&self) -> Markup {
+    pub(super) fn conflict_field(&self) -> Html {
         html! { label { span { (text("batch.policy")) } select name="onConflict" {
             @for (value, label, action) in POLICIES { option value=(value) selected[action == self.on_conflict] { (text(label)) } }
         } } }
@@ -184,12 +184,7 @@ impl BatchForm<'_> {
     }
 
     /// `consequence` is the key of a sentence with the value `error`.
-    fn refuse(
-        &self,
-        consequence: &'static str,
-        error: &ApiError,
-        preview: &Markup,
-    ) -> HttpResponse {
+    fn refuse(&self, consequence: &'static str, error: &ApiError, preview: &Html) -> HttpResponse {
         let section = html! { p.notice role="alert" { (sentence!(consequence, error = translated(error))) } (preview) };
         let response = form_response(self.context, error.status(), &(self.render)(&section));
         reply::with_result(response, ChangeResult::Refused(error.to_message()))
@@ -212,7 +207,7 @@ pub(super) fn presence(call: &ApiCall) -> ClientPresence {
 }
 
 /// The end of all these forms. `advice` follows the message about a failed request.
-pub(super) fn form_end(review: &Markup, advice: &str) -> Markup {
+pub(super) fn form_end(review: &Html, advice: &str) -> Html {
     let sign_in =
         html! { a href=(SIGN_IN) target="_blank" { (text("common.sign_in_from_another_tab")) } };
     html! {
@@ -225,7 +220,7 @@ pub(super) fn form_end(review: &Markup, advice: &str) -> Markup {
 }
 
 /// The confirmation of a change, with the counts of a stored batch.
-pub(super) fn done_notice(context: &PageContext<'_>) -> Markup {
+pub(super) fn done_notice(context: &PageContext<'_>) -> Html {
     let outcomes = OUTCOMES.into_iter().map(|(name, key, _)| (name, key));
     let counts = outcomes.chain([("deleted", "batch.count_deleted")]).filter_map(|(name, key)| {
         let count = context.value(name)?.parse::<u64>().ok().filter(|it| *it > 0)?;

@@ -6,7 +6,7 @@ mod differences;
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::config_store::drafts::side_effects;
 
 use rollcall_admin::config_store::warnings::of_content;
@@ -25,7 +25,7 @@ use crate::texts::{sentence, text, translated};
 
 /// The warnings and the differences.
 pub(super) struct Comparison {
-    pub(super) markup: Markup,
+    pub(super) markup: Html,
     pub(super) has_warning: bool,
     /// False if the node was too busy to compare.
     pub(super) is_done: bool,
@@ -90,7 +90,7 @@ pub(super) async fn compare_content(
     context: &PageContext<'_>,
     old: &ConfigEntry,
     new: &ConfigEntry,
-) -> Markup {
+) -> Html {
     let (disclosure, [old, new]) =
         (Disclosure::of(context, new.key()), [old, new].map(Clone::clone));
     let (language, compare) = (Language::current(), move || {
@@ -105,14 +105,19 @@ fn masked_differences(
     [old, new]: [Arc<str>; 2],
     command: &str,
     disclosure: &Disclosure,
-) -> (Markup, bool) {
+) -> (Html, bool) {
     if old == new {
         return (html! { p.none { (text("diff.same")) } }, false);
     }
     let [old, new] = disclosure.compared(old, new);
     let (diff, is_cut) = differences(&old, &new, command);
+    let diff = diff.into_string();
+    let has_mask = diff.contains(MASK);
     // The change may be in the blanks around a secret, and so not be shown.
-    (html! { (disclosure.notice(old == new || diff.0.contains(MASK))) (diff) }, is_cut)
+    (
+        html! { (disclosure.notice(old == new || has_mask)) (Html::from_already_escaped(diff)) },
+        is_cut,
+    )
 }
 
 /// The percentage of a gray version, such as `10%`, or an empty text.
@@ -120,11 +125,7 @@ pub(super) fn percentage(entry: &ConfigEntry) -> &str {
     entry.gray().filter(|it| it.percent().is_some()).map_or("", GrayRule::expression)
 }
 
-fn syntax_notice(
-    entry: &ConfigEntry,
-    target: LineTarget,
-    disclosure: &Disclosure,
-) -> Option<Markup> {
+fn syntax_notice(entry: &ConfigEntry, target: LineTarget, disclosure: &Disclosure) -> Option<Html> {
     let warning = syntax::warning(entry)?;
     let warning = if disclosure.is_masked() { warning.masked(entry) } else { warning };
     let reason = translated(&warning.text);

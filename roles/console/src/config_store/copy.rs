@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use hyper::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::config_store::record::{self, ConfigRecord};
 use rollcall_admin::operations::settings;
@@ -43,7 +43,7 @@ async fn submit(
         )?,
         BatchFields::of(&Form::new(params.pairs()))?,
     );
-    let render = &|review: &Markup| form(context, &keys, &fields, review);
+    let render = &|review: &Html| form(context, &keys, &fields, review);
     if matches!(step, BatchStep::Preview) && params.raw("namespace").is_none() {
         return Ok(form_response(context, StatusCode::OK, &render(&html! {})));
     }
@@ -99,8 +99,8 @@ fn form(
     context: &PageContext<'_>,
     keys: &BTreeSet<ConfigKey>,
     fields: &BatchFields,
-    review: &Markup,
-) -> Markup {
+    review: &Html,
+) -> Html {
     html! {
         (heading(sentence!("copy.entries", entries = entry_count(keys.len()))))
         form.batch method="post" action={ (paths::CONFIGS_COPY_PREVIEW) "#review" } autocomplete="off" {

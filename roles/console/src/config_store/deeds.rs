@@ -1,6 +1,6 @@
 //! What a version has done, in the words of the person who did it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::config_store::versions;
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::{ConfigEntry, PERCENTAGE, VersionSummary};
@@ -74,7 +74,7 @@ impl Deed {
         matches!(self.kind, DeedKind::Delete | DeedKind::Stop)
     }
 
-    pub(super) fn render(&self) -> Markup {
+    pub(super) fn render(&self) -> Html {
         html! {
             @match self.kind {
                 DeedKind::Create => (text("versions.change_create")),

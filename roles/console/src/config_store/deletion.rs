@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyper::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::auth::audit::with_detail;
 use rollcall_admin::config_store::removal::{self, RemovalReport};
@@ -105,7 +105,7 @@ fn list_link(deleted: &[ConfigKey]) -> String {
     )
 }
 
-fn result(report: &RemovalReport) -> Markup {
+fn result(report: &RemovalReport) -> Html {
     let RemovalReport { deleted, changed, failed, .. } = report;
     let total = entry_count(deleted.len() + changed.len() + failed.len());
     let failed = failed.iter().map(|(key, why)| {
@@ -122,7 +122,7 @@ fn result(report: &RemovalReport) -> Markup {
 async fn respond(
     context: &PageContext<'_>,
     mut status: StatusCode,
-    result: &Markup,
+    result: &Html,
     keys: &BTreeSet<ConfigKey>,
 ) -> HttpResponse {
     let preview = match rows(context, keys).await {
@@ -170,7 +170,7 @@ async fn rows<'a>(
     Ok(rows)
 }
 
-fn render(context: &PageContext<'_>, rows: &[PreviewRow<'_>]) -> Markup {
+fn render(context: &PageContext<'_>, rows: &[PreviewRow<'_>]) -> Html {
     let deleted = rows.iter().filter(|it| it.verdict.is_ok()).count();
     let listened = rows.iter().flat_map(|it| &it.listeners).filter(|it| it.list.count > 0).count();
     let totals = [
@@ -204,7 +204,7 @@ fn render(context: &PageContext<'_>, rows: &[PreviewRow<'_>]) -> Markup {
     } }
 }
 
-fn listeners(row: &PreviewRow<'_>) -> Markup {
+fn listeners(row: &PreviewRow<'_>) -> Html {
     let Some(ClusterListeners { list, unanswered }) = &row.listeners else {
         return html! { span.soft { (text("common.unknown")) } };
     };

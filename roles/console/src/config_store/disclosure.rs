@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_base::audit::Event;
 use rollcall_base::config_store::secrets::{self, MASK};
 use rollcall_meta_core::config_store::ConfigKey;
@@ -29,7 +29,7 @@ const PREVIEWS: [(&str, &str); 4] = [
 #[derive(Clone)]
 pub(super) struct Disclosure {
     /// `None` if the page reveals them.
-    control: Option<Markup>,
+    control: Option<Html>,
 }
 
 impl Disclosure {
@@ -51,7 +51,7 @@ impl Disclosure {
     }
 
     /// The notice with the control, if `has_masks`.
-    pub(super) fn notice(&self, has_masks: bool) -> Markup {
+    pub(super) fn notice(&self, has_masks: bool) -> Html {
         html! { @if let Some(control) = self.control.as_ref().filter(|_| has_masks) {
             p.masked { span.soft { (text("secrets.masked")) } " " (control) }
         } }
@@ -94,7 +94,7 @@ pub(super) fn without_tags(line: &str) -> String {
 }
 
 /// A link, or on the result of a form a button that asks for its preview again.
-fn control(context: &PageContext<'_>) -> Markup {
+fn control(context: &PageContext<'_>) -> Html {
     let (path, query) = context.page.split_once('?').unwrap_or((context.page, ""));
     let preview = PREVIEWS.iter().find(|(change, preview)| [change, preview].contains(&&path));
     if let Some((_, preview)) = preview.filter(|_| context.is_form_result) {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::auth::audit::with_detail;
 use rollcall_admin::config_store::drafts::{ListedDraft, Verdict, outdated_warning};
@@ -37,7 +37,7 @@ fn requested<'a>(context: &PageContext<'a>) -> Result<(ConfigKey, &'a str), ApiE
 }
 
 /// `/console/config/draft?namespace=&group=&dataId=&author=`.
-pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let (key, author) = requested(context)?;
     let draft = match context.configs.draft(&key, author) {
         Err(ApiError::NoSuchItem { .. }) => {
@@ -53,7 +53,7 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
 }
 
 /// What has become of a draft that no longer exists.
-fn gone(context: &PageContext<'_>, key: &ConfigKey, author: &str) -> Markup {
+fn gone(context: &PageContext<'_>, key: &ConfigKey, author: &str) -> Html {
     html! {
         p.notice #ended { @match context.configs.draft_end(key, author) {
             Some(end) => (ending(context, &end)),
@@ -66,12 +66,12 @@ fn gone(context: &PageContext<'_>, key: &ConfigKey, author: &str) -> Markup {
     }
 }
 
-fn heading(context: &PageContext<'_>, key: &ConfigKey, author: &str) -> Markup {
+fn heading(context: &PageContext<'_>, key: &ConfigKey, author: &str) -> Html {
     entry_heading(context, key, sentence!("draft.title", author = callers::author(author)))
 }
 
 /// `typed` is the form that has failed, or an empty one.
-async fn details(context: &PageContext<'_>, draft: &ListedDraft, typed: &Params) -> Markup {
+async fn details(context: &PageContext<'_>, draft: &ListedDraft, typed: &Params) -> Html {
     let (key, ordinary) = (draft.entry.key(), &draft.ordinary);
     let shown = match draft.entry.readable() {
         Some(it) => Some((it, changes(context, it, ordinary.clone(), LineTarget::Viewer).await)),
@@ -116,7 +116,7 @@ pub(super) async fn changes(
     };
     let Comparison { markup, has_warning, is_done } =
         compare_draft(context, ordinary, published, target).await;
-    let has_warning = has_warning || !notices.0.is_empty();
+    let has_warning = has_warning || !notices.clone().into_string().is_empty();
     Comparison { markup: html! { (notices) (markup) }, has_warning, is_done }
 }
 
@@ -125,7 +125,7 @@ pub(super) async fn other_change(
     context: &PageContext<'_>,
     base: &str,
     current: &ConfigEntry,
-) -> Markup {
+) -> Html {
     let key = current.key();
     let listed = versions::latest(context.configs, key, limits::CONSOLE_ROWS_MAX)
         .await
@@ -143,7 +143,7 @@ pub(super) async fn other_change(
     } }
 }
 
-pub(super) fn rejection_notice(review: Option<&Review>) -> Markup {
+pub(super) fn rejection_notice(review: Option<&Review>) -> Html {
     html! { @if let Some(it) = rejection(review) { p.notice.description { (it) } } }
 }
 
@@ -153,7 +153,7 @@ fn review_form(
     ordinary: Option<&ConfigEntry>,
     shown: &Comparison,
     typed: &Params,
-) -> Markup {
+) -> Html {
     let (key, author) = (entry.key(), entry.draft().map_or("", Draft::author));
     html! {
         h2 { (text("draft.your_review")) }
@@ -180,7 +180,7 @@ fn review_form(
 }
 
 /// The comment of a review that can no longer be given.
-fn kept_comment(typed: &Params) -> Markup {
+fn kept_comment(typed: &Params) -> Html {
     html! { @if let Some(comment) = typed.raw("comment").filter(|it| !it.is_empty()) {
         h2 { (text("draft.your_comment")) }
         p.description { (comment) }
@@ -188,7 +188,7 @@ fn kept_comment(typed: &Params) -> Markup {
 }
 
 /// It takes two clicks, because the history does not keep drafts.
-pub(super) fn withdrawal_form(context: &PageContext<'_>, draft: &ListedDraft) -> Markup {
+pub(super) fn withdrawal_form(context: &PageContext<'_>, draft: &ListedDraft) -> Html {
     html! { @if context.configs.may_propose(draft.entry.key()) { details {
         summary { (text("draft.ask_withdraw")) }
         form method="post" action=(draft_link(paths::CONFIG_DRAFT_WITHDRAW, draft.entry.key(), &draft.author)) {

@@ -1,6 +1,6 @@
 //! The lists of drafts: those that wait for the user, the user's own, and those of an entry.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::config_store::drafts::ListedDraft;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
@@ -30,7 +30,7 @@ fn select(context: &PageContext<'_>, is_shown: impl Fn(&ListedDraft) -> bool) ->
 }
 
 /// `/console/configs/drafts?offset=`.
-pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let offset = context.value("offset").map_or(Ok(0), str::parse::<usize>).map_err(|_| {
         ApiError::Parameter {
             name: "offset",
@@ -60,7 +60,7 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     })
 }
 
-async fn summary(context: &PageContext<'_>, draft: &ListedDraft, has_time: bool) -> Markup {
+async fn summary(context: &PageContext<'_>, draft: &ListedDraft, has_time: bool) -> Html {
     html! { @if let Some(entry) = draft.entry.readable() { section.draft {
         h3 { (name(context, draft.entry.key())) }
         p.soft { (sentence!("drafts.proposed_by", author = html! { b { (callers::author(&draft.author)) } }, ago = figures::ago(context.now_ms, entry.modified_ms()))) }
@@ -72,7 +72,7 @@ async fn summary(context: &PageContext<'_>, draft: &ListedDraft, has_time: bool)
 }
 
 /// The notices on the list of entries: of drafts that wait for the user, and of what has become of the user's own.
-pub(super) fn notices(context: &PageContext<'_>) -> Markup {
+pub(super) fn notices(context: &PageContext<'_>) -> Html {
     let drafts = context.configs.drafts();
     let count = drafts.iter().filter(|it| it.is_awaited).count();
     let own = || drafts.iter().filter(|it| it.is_own);
@@ -106,7 +106,7 @@ fn recent_ends(context: &PageContext<'_>, within_ms: u64) -> Vec<DraftEnd> {
     }
 }
 
-fn own_ends(context: &PageContext<'_>) -> Markup {
+fn own_ends(context: &PageContext<'_>) -> Html {
     let ends = recent_ends(context, limits::DRAFT_END_KEPT_MS);
     html! { @if !ends.is_empty() {
         h2 { (text("drafts.ended")) }
@@ -119,7 +119,7 @@ fn own_ends(context: &PageContext<'_>) -> Markup {
 }
 
 /// Who has approved or withdrawn a draft, and when.
-pub(super) fn ending(context: &PageContext<'_>, end: &DraftEnd) -> Markup {
+pub(super) fn ending(context: &PageContext<'_>, end: &DraftEnd) -> Html {
     let (user, when) =
         (html! { b { (callers::author(&end.by)) } }, parts::age(context.now_ms, end.at_ms));
     sentence!(
@@ -130,13 +130,13 @@ pub(super) fn ending(context: &PageContext<'_>, end: &DraftEnd) -> Markup {
 }
 
 /// The section on the page of an entry, if it has drafts that the user may know of.
-pub(super) fn section(context: &PageContext<'_>, key: &ConfigKey) -> Option<Markup> {
+pub(super) fn section(context: &PageContext<'_>, key: &ConfigKey) -> Option<Html> {
     let drafts = select(context, |it| it.entry.key() == key);
     (!drafts.is_empty())
         .then(|| html! { h2 { (text("entries.drafts")) } (table(context, &drafts, false)) })
 }
 
-fn table(context: &PageContext<'_>, drafts: &[ListedDraft], shows_names: bool) -> Markup {
+fn table(context: &PageContext<'_>, drafts: &[ListedDraft], shows_names: bool) -> Html {
     html! { div.wide { table #drafts {
         thead { tr {
             th scope="col" { @if shows_names { (text("common.entry")) } @else { (text("drafts.author")) } }
@@ -160,13 +160,13 @@ fn table(context: &PageContext<'_>, drafts: &[ListedDraft], shows_names: bool) -
     } } }
 }
 
-fn name(context: &PageContext<'_>, key: &ConfigKey) -> Markup {
+fn name(context: &PageContext<'_>, key: &ConfigKey) -> Html {
     html! {
         span.soft { (Namespace::OfConfig.show(context, key.namespace())) "/" (key.group()) "/" } (key.data_id())
     }
 }
 
-pub(super) fn state_badge(draft: &ListedDraft) -> Markup {
+pub(super) fn state_badge(draft: &ListedDraft) -> Html {
     html! {
         @if draft.rejection.is_none() { span.badge { (text("drafts.state_waiting")) } } @else { span.badge.lacking { (text("drafts.state_rejected")) } }
         @if draft.is_outdated() { " " span.badge.lacking { (text("drafts.state_outdated")) } }
@@ -174,7 +174,7 @@ pub(super) fn state_badge(draft: &ListedDraft) -> Markup {
 }
 
 /// Who has rejected a draft, and why.
-pub(super) fn rejection(review: Option<&Review>) -> Option<Markup> {
+pub(super) fn rejection(review: Option<&Review>) -> Option<Html> {
     let review = review?;
     let reviewer = html! { b { (callers::author(&review.reviewer)) } };
     Some(match review.comment.is_empty() {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use hyper::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::auth::audit::with_detail;
 use rollcall_admin::config_store::gray;
@@ -38,7 +38,7 @@ use crate::{PageContext, SIGN_IN, figures, link, paths, redirect};
 /// `GET /console/config/edit?namespace=&group=&dataId=&gray=&release=`. Without a dataId, it creates an
 /// entry. With `release=draft`, or for a user who may only propose, it is for a draft. With any other
 /// `release`, it starts a gray release.
-pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let (configs, wants_draft) = (context.configs, context.value("release") == Some(AS_DRAFT));
     if context.params.raw("dataId").is_none() {
         if !configs.has_any(Permission::ProposeConfig) {
@@ -80,8 +80,8 @@ pub(super) fn open(
     context: &PageContext<'_>,
     key: &ConfigKey,
     fields: &EntryForm<'_>,
-    notices: &Markup,
-) -> Markup {
+    notices: &Html,
+) -> Html {
     let command =
         if fields.is_draft { "rollcall config draft propose" } else { "rollcall config set" };
     if !context.configs.may_read(key) {
@@ -101,7 +101,7 @@ pub(super) fn open(
     }
 }
 
-fn refusal(notice: &Markup) -> Markup {
+fn refusal(notice: &Html) -> Html {
     html! { (heading(text("editor.edit_entry"))) (notice) }
 }
 
@@ -202,7 +202,7 @@ pub(super) fn parse_form(request: &HttpRequest) -> Result<Params, ApiError> {
 async fn review_section(
     context: &PageContext<'_>,
     fields: &EntryForm<'_>,
-) -> Result<Markup, ApiError> {
+) -> Result<Html, ApiError> {
     let key = fields.key(context.configs)?;
     context.configs.check_write(&key)?;
     let [current, base] = stored(context, &key, fields)?;
@@ -277,12 +277,12 @@ pub(super) fn respond(
     context: &PageContext<'_>,
     status: StatusCode,
     fields: &EntryForm<'_>,
-    review: &Markup,
+    review: &Html,
 ) -> HttpResponse {
     form_response(context, status, &form(context, fields, review))
 }
 
-fn form(context: &PageContext<'_>, fields: &EntryForm<'_>, review: &Markup) -> Markup {
+fn form(context: &PageContext<'_>, fields: &EntryForm<'_>, review: &Html) -> Html {
     let is_new = fields.md5.is_empty() && fields.revision.is_empty() && !fields.is_gray;
     let key = fields.key(context.configs).ok().filter(|_| !is_new);
     let gray_name = fields.gray_name().ok().filter(|_| !fields.md5.is_empty()).unwrap_or_default();
@@ -321,7 +321,7 @@ fn form(context: &PageContext<'_>, fields: &EntryForm<'_>, review: &Markup) -> M
     }
 }
 
-fn attribute_fields(context: &PageContext<'_>, fields: &EntryForm<'_>) -> Markup {
+fn attribute_fields(context: &PageContext<'_>, fields: &EntryForm<'_>) -> Html {
     let (is_new, kinds) = (fields.md5.is_empty(), KINDS.map(|(kind, _)| kind));
     let is_named = !is_new || !fields.revision.is_empty();
     let is_listed = kinds.contains(&fields.kind) || is_new && fields.kind.is_empty();
@@ -346,7 +346,7 @@ fn attribute_fields(context: &PageContext<'_>, fields: &EntryForm<'_>) -> Markup
 }
 
 /// The fields of a gray version. `name` is empty for a new one; an existing one cannot change its name.
-fn rule_fields(fields: &EntryForm<'_>, name: &str) -> Markup {
+fn rule_fields(fields: &EntryForm<'_>, name: &str) -> Html {
     let key =
         [("dataId", fields.data_id), ("group", fields.group), ("namespace", fields.namespace)];
     html! {
@@ -359,7 +359,7 @@ fn rule_fields(fields: &EntryForm<'_>, name: &str) -> Markup {
 }
 
 /// The inputs for the rule of the gray version with this name, or for any rule if that is empty.
-pub(super) fn rule_inputs(fields: &EntryForm<'_>, name: &str) -> Markup {
+pub(super) fn rule_inputs(fields: &EntryForm<'_>, name: &str) -> Html {
     html! { div.fields {
         @if name.is_empty() || name == PERCENTAGE { label {
             span { (text("editor.percent")) }
@@ -374,7 +374,7 @@ pub(super) fn rule_inputs(fields: &EntryForm<'_>, name: &str) -> Markup {
 
 /// A draft changes only the content of an existing entry. The form has the attributes in any case, because
 /// the entry may be created or deleted during the edit.
-fn draft_fields(context: &PageContext<'_>, fields: &EntryForm<'_>) -> Markup {
+fn draft_fields(context: &PageContext<'_>, fields: &EntryForm<'_>) -> Html {
     html! {
         input type="hidden" name="release" value=(AS_DRAFT);
         input type="hidden" name="revision" value=(fields.revision);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::config_store::export::{self, ExportOmissions, ExportSelection};
 use rollcall_admin::config_store::wait_for_permit;
@@ -28,7 +28,7 @@ thread_local! {
 }
 
 /// `/console/configs/export?namespace=&group=`.
-pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     if !context.configs.has_any(Permission::ReadConfig) {
         return Ok(
             html! { (heading(text(HEADING))) (permission_notice(context, Permission::ReadConfig)) },

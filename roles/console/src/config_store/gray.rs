@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::config_store::ListedEntry;
 use rollcall_admin::config_store::gray::{
@@ -29,7 +29,7 @@ use crate::texts::{sentence, text, translated};
 use crate::{PageContext, figures, link, parts, paths, redirect};
 
 /// The section on the page of an entry, if it has gray versions.
-pub(super) async fn section(context: &PageContext<'_>, key: &ConfigKey) -> Option<Markup> {
+pub(super) async fn section(context: &PageContext<'_>, key: &ConfigKey) -> Option<Html> {
     context.configs.gray_versions(key).first()?;
     let status = status_of(context.configs, key).await.ok()?;
     Some(html! {
@@ -57,7 +57,7 @@ pub(super) async fn section(context: &PageContext<'_>, key: &ConfigKey) -> Optio
 }
 
 /// The first gray versions of all entries, for the list of entries.
-pub(super) fn in_progress(context: &PageContext<'_>) -> Markup {
+pub(super) fn in_progress(context: &PageContext<'_>) -> Html {
     let shown = context.configs.all_gray_versions();
     html! { @if !shown.is_empty() { details #gray {
         summary { (text("gray.in_progress")) }
@@ -74,7 +74,7 @@ pub(super) fn in_progress(context: &PageContext<'_>) -> Markup {
 }
 
 /// Names a gray version. The ordinary version gets no badge.
-pub(super) fn badge(gray_name: &str) -> Markup {
+pub(super) fn badge(gray_name: &str) -> Html {
     html! { @if !gray_name.is_empty() { span.badge.plain { (label(gray_name)) } } }
 }
 
@@ -97,14 +97,14 @@ pub(super) fn about(
     rule: Option<&GrayRule>,
     name_key: &'static str,
     share_key: &'static str,
-) -> Markup {
+) -> Html {
     match rule {
         Some(it) if it.percent().is_some() => sentence!(share_key, share = it.expression()),
         _ => sentence!(name_key, name = rule.map_or("", GrayRule::name)),
     }
 }
 
-pub(super) fn audience(name: &str, rule: &str) -> Markup {
+pub(super) fn audience(name: &str, rule: &str) -> Html {
     match name {
         BETA => sentence!("gray.for_addresses", addresses = rule.replace(',', ", ")),
         PERCENTAGE => sentence!("gray.for_share", share = rule),
@@ -112,7 +112,7 @@ pub(super) fn audience(name: &str, rule: &str) -> Markup {
     }
 }
 
-fn notices(status: &GrayStatus, is_shown: impl Fn(&str) -> bool) -> Markup {
+fn notices(status: &GrayStatus, is_shown: impl Fn(&str) -> bool) -> Html {
     let versions = status.versions.iter().filter(|it| is_shown(&it.name));
     html! {
         (parts::unresponsive_notice(&status.unanswered))
@@ -146,13 +146,13 @@ async fn differences(
     context: &PageContext<'_>,
     ordinary: Option<Arc<ConfigEntry>>,
     gray: &ConfigEntry,
-) -> Markup {
+) -> Html {
     let promoted = gray.promoted(ordinary.as_deref(), gray.modified_ms());
     compare(context, ordinary, Some(Arc::new(promoted))).await.markup
 }
 
 /// `/console/config/gray?namespace=&group=&dataId=&gray=`.
-pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let gray = requested(context)?;
     let (key, name) = (gray.key(), gray.gray_name());
     if context.value("done").is_some() {
@@ -195,7 +195,7 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     })
 }
 
-fn widening_form(context: &PageContext<'_>, gray: &ListedEntry) -> Markup {
+fn widening_form(context: &PageContext<'_>, gray: &ListedEntry) -> Html {
     let target = state(context, gray).bind(&entry_link(paths::CONFIG_GRAY_WIDEN, gray.key()));
     let percent = gray.gray().and_then(GrayRule::percent).map(u8::from);
     html! { @if gray.gray_name() == BETA { form.search method="post" action=(target) {
@@ -209,7 +209,7 @@ fn widening_form(context: &PageContext<'_>, gray: &ListedEntry) -> Markup {
 }
 
 /// `GET /console/config/gray/promote?namespace=&group=&dataId=&gray=`.
-pub async fn confirm_promotion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn confirm_promotion(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let gray = requested(context)?;
     let (key, name) = (gray.key(), gray.gray_name());
     let heading = entry_heading(
@@ -242,7 +242,7 @@ pub async fn confirm_promotion(context: &PageContext<'_>) -> Result<Markup, ApiE
 }
 
 /// `GET /console/config/gray/stop?namespace=&group=&dataId=&gray=`.
-pub async fn confirm_stop(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn confirm_stop(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let gray = requested(context)?;
     let (key, name) = (gray.key(), gray.gray_name());
     let condition = gray.readable().map(|it| format!("&ifMd5={}", it.md5()));
@@ -260,12 +260,7 @@ pub async fn confirm_stop(context: &PageContext<'_>) -> Result<Markup, ApiError>
     })
 }
 
-fn confirmation(
-    context: &PageContext<'_>,
-    gray: &ListedEntry,
-    target: &str,
-    button: Markup,
-) -> Markup {
+fn confirmation(context: &PageContext<'_>, gray: &ListedEntry, target: &str, button: Html) -> Html {
     let (key, name) = (gray.key(), gray.gray_name());
     html! { @if context.configs.may_write(key) {
         form.buttons method="post" action=(state(context, gray).bind(target)) {

@@ -4,7 +4,7 @@ use std::io::Cursor;
 use std::sync::Arc;
 
 use hyper::header::{CONTENT_TYPE, HeaderValue};
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::config_store::record;
 use rollcall_base::config_store::aliases;
@@ -32,7 +32,7 @@ const FILES_BYTES_MAX: usize = limits::CONFIG_REQUEST_BYTES_MAX - (1 << 20);
 const FILES_MAX: usize = limits::HTTP_PARAMETERS_MAX - 100;
 
 /// `GET /console/configs/import?namespace=`.
-pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     if !context.configs.has_any(Permission::WriteConfig) {
         return Ok(
             html! { (heading(text(HEADING))) (permission_notice(context, Permission::WriteConfig)) },
@@ -158,7 +158,7 @@ fn to_batch(export: Export, now_ms: u64) -> Result<EntryBatch, ApiError> {
     Ok(EntryBatch { entries, namespaces, invalid, warnings })
 }
 
-fn form(context: &PageContext<'_>, fields: &BatchFields, review: &Markup) -> Markup {
+fn form(context: &PageContext<'_>, fields: &BatchFields, review: &Html) -> Html {
     let size = figures::bytes(FILES_BYTES_MAX as u64);
     let too_large = sentence!("import.too_large", count = FILES_MAX, size = size);
     html! {

@@ -1,6 +1,6 @@
 //! The page that lists the listeners of an entry on all nodes.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::queries::survey::listeners::ListenerPosition;
 use rollcall_base::admin_api::config_store::ClusterListeners;
 use rollcall_base::http::params;
@@ -22,7 +22,7 @@ const STATES: [(&str, ListenerState); 3] = [
 ];
 
 /// `/console/config/listeners?namespace=&group=&dataId=&state=&after=`.
-pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let key = context.configs.key_in(context.params)?;
     let after = position(context)?;
     let (ClusterListeners { list, unanswered }, next) =
@@ -64,7 +64,7 @@ pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     )
 }
 
-fn summary(count: usize, shown: usize) -> Markup {
+fn summary(count: usize, shown: usize) -> Html {
     let key = match (count == 1, count > shown) {
         (true, false) => "listeners.count_one",
         (false, false) => "listeners.count_many",
@@ -75,7 +75,7 @@ fn summary(count: usize, shown: usize) -> Markup {
 }
 
 /// Another node may report a gray version that this one does not have.
-fn version_badge(context: &PageContext<'_>, key: &ConfigKey, name: &str) -> Markup {
+fn version_badge(context: &PageContext<'_>, key: &ConfigKey, name: &str) -> Html {
     let version = context.configs.find(key, name);
     gray::badge(&version.map_or_else(|_| name.to_owned(), |it| gray::description(it.gray())))
 }

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
-use rollcall_admin::config_store::namespaces::NAMESPACES_DENIED;
-use rollcall_admin::config_store::removal;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult};
 use rollcall_io::http::HttpResponse;
@@ -34,10 +32,8 @@ struct ShownNamespace<'a> {
 
 impl<'a> ShownNamespace<'a> {
     fn requested(context: &PageContext<'a>) -> Result<Self, ApiError> {
-        if !context.configs.may_change_namespaces() {
-            return Err(NAMESPACES_DENIED);
-        }
         let id = context.params.raw("id").ok_or(ApiError::missing("id"))?;
+        let leftovers = context.configs.leftovers(id)?;
         let info = namespaces::all(&context.node.meta())
             .find(|it| namespace_name(it.0) == id)
             .map(|it| it.1);
@@ -47,7 +43,6 @@ impl<'a> ShownNamespace<'a> {
                 why: message!("no_namespace", "no namespace has the id {id:?}", id),
             });
         }
-        let leftovers = removal::unlisted_leftovers(&context.node.configs(), id);
         Ok(Self { id, info, entries, leftovers })
     }
 
@@ -68,12 +63,12 @@ impl<'a> ShownNamespace<'a> {
 }
 
 /// `GET /console/namespace?id=`.
-pub async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     Ok(form(&ShownNamespace::requested(context)?, &Params::default(), &html! {}))
 }
 
 /// `typed` is the form that has failed, or an empty one.
-fn form(namespace: &ShownNamespace<'_>, typed: &Params, notice: &Markup) -> Markup {
+fn form(namespace: &ShownNamespace<'_>, typed: &Params, notice: &Html) -> Html {
     let info = namespace.info.clone().unwrap_or_default();
     html! { section.ask {
         h1 { (text("namespace_list.rename_title")) }
@@ -113,7 +108,7 @@ pub(super) fn info_in(fields: &Params) -> Result<NamespaceInfo, ApiError> {
 }
 
 /// `GET /console/namespace/delete?id=`.
-pub async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn confirm_deletion(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let namespace = ShownNamespace::requested(context)?;
     Ok(html! { section.ask {
         h1 { (text("namespace_list.delete_title")) }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::auth::audit::with_detail;
 use rollcall_admin::config_store::import;
@@ -24,7 +24,7 @@ use crate::texts::{sentence, text, translated};
 use crate::{PageContext, figures, link, parts, paths, redirect};
 
 /// `GET /console/namespaces?after=`.
-pub async fn page(context: &PageContext<'_>) -> Markup {
+pub async fn page(context: &PageContext<'_>) -> Html {
     let settings = context.node.meta();
     let (counts, rows) = (context.configs.namespaces(), limits::CONSOLE_ROWS_MAX);
     let after = context.params.raw("after").unwrap_or_default();
@@ -99,7 +99,7 @@ async fn store(context: &PageContext<'_>, fields: &Params) -> Result<String, Api
     created.pop().ok_or(ApiError::Conflict { why })
 }
 
-fn form(fields: &Params) -> Markup {
+fn form(fields: &Params) -> Html {
     html! { form method="post" action=(paths::NAMESPACES) autocomplete="off" {
         p { (text("namespace_list.advice")) }
         div.fields {

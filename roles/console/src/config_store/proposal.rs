@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use hyper::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::auth::audit::with_detail;
 use rollcall_admin::config_store::ConfigEdit;
@@ -68,7 +68,7 @@ impl Stored {
 }
 
 /// The editor with the user's draft for an entry, or else with the entry.
-pub(super) async fn page(context: &PageContext<'_>, key: &ConfigKey) -> Markup {
+pub(super) async fn page(context: &PageContext<'_>, key: &ConfigKey) -> Html {
     let stored = Stored::of(context, key);
     let content = &stored.opened().map(aes::text_of).unwrap_or_default();
     let mut fields =
@@ -148,7 +148,7 @@ async fn propose(
 async fn review_section(
     context: &PageContext<'_>,
     fields: &EntryForm<'_>,
-) -> Result<Markup, ApiError> {
+) -> Result<Html, ApiError> {
     let key = fields.key(context.configs)?;
     context.configs.check_propose(&key)?;
     let note = textarea::restore_line_endings(fields.note.trim(), "");
@@ -197,7 +197,7 @@ async fn review_section(
 }
 
 /// Tells the author that the stored draft is not the one with which the edit began.
-fn replacement_notice(context: &PageContext<'_>, stored: &Stored) -> Markup {
+fn replacement_notice(context: &PageContext<'_>, stored: &Stored) -> Html {
     html! { @if let (Some(entry), Some(draft)) = (&stored.previous, stored.draft()) {
         p.notice role="alert" { (text("proposal.replaces")) }
         (rejection_notice(draft.rejection()))
@@ -212,7 +212,7 @@ async fn outdated_notice(
     context: &PageContext<'_>,
     base: &str,
     ordinary: Option<&Arc<ConfigEntry>>,
-) -> Option<Markup> {
+) -> Option<Html> {
     (ordinary.map_or("", |it| it.md5()) != base).then_some(())?;
     Some(html! { @if let Some(ordinary) = ordinary {
         p.notice role="alert" {

@@ -1,6 +1,6 @@
 //! The page on which an administrator deletes the contents of an entry's versions.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
 use rollcall_admin::config_store::{purge, versions};
 use rollcall_base::http::reply::ApiError;
@@ -13,7 +13,7 @@ use crate::texts::text;
 use crate::{PageContext, paths, redirect};
 
 /// `GET /console/config/purge?namespace=&group=&dataId=`. The form purges no later version than these.
-pub async fn confirm(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn confirm(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let key = versions::key_in(context.configs, context.params).await?;
     let target = format!(
         "{}&version={}",

@@ -5,13 +5,13 @@
 
 use std::collections::HashMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_core::limits;
 
 use crate::texts::text;
 
 /// The field for content of the type `kind`. The script `editor.js` fills the gutter and shows the hint.
-pub(super) fn content_field(content: &str, kind: &str) -> Markup {
+pub(super) fn content_field(content: &str, kind: &str) -> Html {
     html! {
         label for="text" { span { (text("entry.content")) } }
         div.lined {

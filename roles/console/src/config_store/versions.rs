@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use rollcall_admin::api::ApiCall;
-use rollcall_admin::config_store::ScopedConfigs;
 use rollcall_admin::config_store::rollback::{self, Rollback};
 use rollcall_admin::config_store::versions::{self, VersionSearch};
 use rollcall_base::http::reply::ApiError;
@@ -27,7 +26,7 @@ use crate::{PageContext, callers, figures, link, parts, redirect};
 const LATEST_ROWS: usize = 5;
 
 /// The section on the page of an entry, if it has versions that the user may read.
-pub(super) async fn latest(context: &PageContext<'_>, key: &ConfigKey) -> Option<Markup> {
+pub(super) async fn latest(context: &PageContext<'_>, key: &ConfigKey) -> Option<Html> {
     context.configs.check_read(key).ok()?;
     match versions::latest(context.configs, key, LATEST_ROWS).await {
         Ok(page) if page.total == 0 => None,
@@ -44,7 +43,7 @@ pub(super) async fn latest(context: &PageContext<'_>, key: &ConfigKey) -> Option
 }
 
 /// `/console/config/history?namespace=&group=&dataId=&named=&deleted=&below=`.
-pub async fn list_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn list_page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let mut search = VersionSearch::from_params(context.configs, context.params).await?;
     search.only_missing = search.only_deletions;
     let title = match &search.key {
@@ -86,7 +85,7 @@ async fn table(
     rows: &[VersionSummary],
     shows_names: bool,
     is_first_page: bool,
-) -> Markup {
+) -> Html {
     let mut deeds = Vec::new();
     for version in rows {
         deeds.push(Deed::of(context, version).await);
@@ -120,7 +119,7 @@ async fn table(
 }
 
 /// Who has proposed and approved some content, and the comment.
-pub(super) fn approval_text(Approval { author, review }: &Approval) -> Markup {
+pub(super) fn approval_text(Approval { author, review }: &Approval) -> Html {
     let key = if review.comment.is_empty() {
         "versions.approval"
     } else {
@@ -133,7 +132,7 @@ pub(super) fn approval_text(Approval { author, review }: &Approval) -> Markup {
     sentence!(key, author = author, reviewer = reviewer, comment = review.comment.as_str())
 }
 
-fn row_action(context: &PageContext<'_>, version: &VersionSummary, is_latest: bool) -> Markup {
+fn row_action(context: &PageContext<'_>, version: &VersionSummary, is_latest: bool) -> Html {
     let has_ended =
         !version.gray_name.is_empty() && !context.configs.has(&version.key, &version.gray_name);
     let (label, is_before) = match (&version.before, &version.after) {
@@ -147,7 +146,7 @@ fn row_action(context: &PageContext<'_>, version: &VersionSummary, is_latest: bo
 }
 
 /// `/console/config/version?namespace=&group=&dataId=&version=`.
-pub async fn version_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn version_page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let key = versions::key_in(context.configs, context.params).await?;
     if !context.configs.may_read(&key) {
         return Ok(
@@ -166,12 +165,12 @@ pub async fn version_page(context: &PageContext<'_>) -> Result<Markup, ApiError>
         ("versions.change", deed.render()),
         ("common.time", parts::time(version.at_ms)),
         ("versions.key", html! { (callers::author(&version.author.name)) }),
-        ("common.address", address(&summary).render()),
+        ("common.address", address(&summary).to_html()),
         ("versions.through", html! { (callers::interface(version.author.interface())) }),
     ];
     Ok(html! {
         (entry_heading(context, &key, sentence!("versions.numbered", id = version.id)))
-        dl.pairs { @for (key, value) in facts { @if !value.0.is_empty() { div { dt { (text(key)) } dd { (value) } } } } }
+        dl.pairs { @for (key, value) in facts { @if !value.clone().into_string().is_empty() { div { dt { (text(key)) } dd { (value) } } } } }
         @if let Some(approval) = version.approval() { p.description { (approval_text(approval)) } }
         @if context.configs.may_write(&key) { p.buttons {
             @if version.after.is_some() { a.button href=(rollback_link(&key, version.id, false)) { (text("versions.ask_roll_back_to")) } }
@@ -186,7 +185,7 @@ pub async fn version_page(context: &PageContext<'_>) -> Result<Markup, ApiError>
 }
 
 /// `GET /console/config/rollback?namespace=&group=&dataId=&version=&before=`.
-pub async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub async fn confirm_rollback(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let rollback = Rollback::from_params(context.configs, context.params).await?;
     let key = &rollback.key;
     if !context.configs.may_read(key) {

@@ -4,7 +4,7 @@
 
 mod tokens;
 
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use rollcall_admin::operations::config_checks::syntax;
 use rollcall_base::config_store::{aes, secrets};
 use rollcall_core::limits;
@@ -17,11 +17,11 @@ use crate::{PageContext, figures};
 
 /// The content, as far as a page has room. If it `is_theirs`, it takes little height, and its lines
 /// are not the targets of links.
-pub(super) fn content(context: &PageContext<'_>, entry: &ConfigEntry, is_theirs: bool) -> Markup {
+pub(super) fn content(context: &PageContext<'_>, entry: &ConfigEntry, is_theirs: bool) -> Html {
     render(entry, is_theirs, &Disclosure::of(context, entry.key()))
 }
 
-fn render(entry: &ConfigEntry, is_theirs: bool, disclosure: &Disclosure) -> Markup {
+fn render(entry: &ConfigEntry, is_theirs: bool, disclosure: &Disclosure) -> Html {
     let (plain, limit) = (aes::text_of(entry), limits::CONSOLE_CONFIG_BYTES_MAX);
     let examined = &plain[..plain.floor_char_boundary(limit + secrets::LOOKAHEAD_BYTES)];
     let masked = disclosure.shown(examined.into());
@@ -70,7 +70,7 @@ fn lines(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-fn numbered(kind: &str, text: &str, has_ids: bool) -> Markup {
+fn numbered(kind: &str, text: &str, has_ids: bool) -> Html {
     let mut tokens = tokenize(kind, text);
     tokens.reverse();
     html! { @for (line, number) in lines(text).zip(1_usize..) {
@@ -95,8 +95,8 @@ fn pop_bytes<'a>(stack: &mut Vec<Token<'a>>, mut length: usize) -> Vec<Token<'a>
 }
 
 /// Escapes a text, including its carriage returns, which a browser would otherwise drop.
-fn verbatim(text: &str) -> Markup {
-    PreEscaped(html! { (text) }.into_string().replace('\r', "&#13;"))
+fn verbatim(text: &str) -> Html {
+    Html::from_already_escaped(html! { (text) }.into_string().replace('\r', "&#13;"))
 }
 
 #[cfg(test)]

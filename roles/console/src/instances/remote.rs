@@ -1,6 +1,6 @@
 //! The parts of a service's page about the instances of other data centers.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::queries::failovers;
 use rollcall_admin::queries::survey::centers;
 use rollcall_base::admin_api::settings::{CenterHealth, CenterState};
@@ -23,10 +23,10 @@ const REMOTE: List = List::new("remote", "remoteOffset");
 pub(crate) async fn section(
     context: &PageContext<'_>,
     service: &DataInfoId,
-) -> Result<Markup, ApiError> {
+) -> Result<Html, ApiError> {
     let found = failovers::of_service(context.node, service).await;
     if found.is_empty() {
-        return Ok(Markup::default());
+        return Ok(Html::default());
     }
     let rows = found.iter().flat_map(|of| of.instances.iter().map(|it| (&of.center, it)));
     let rows = Vec::from_iter(rows);
@@ -72,7 +72,7 @@ pub(super) async fn instances_at(
 }
 
 /// Asks for a remote instance to edit. They are listed only during a failover.
-pub(crate) fn form(context: &PageContext<'_>, service: &DataInfoId) -> Markup {
+pub(crate) fn form(context: &PageContext<'_>, service: &DataInfoId) -> Html {
     html! { @if may_change(context, service) { section {
         h2 { (text("instances.override_remote")) }
         (lookup_form(service, text("instances.remote_address")))

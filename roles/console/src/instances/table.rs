@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::operations::overrides;
 use rollcall_admin::queries::scan::{ResultBudget, paged_publishers};
 use rollcall_base::http::reply::ApiError;
@@ -43,7 +43,7 @@ fn is_serving(it: &EffectiveInstance) -> bool {
 struct Row {
     address: InstanceAddress,
     is_enabled: bool,
-    cells: Markup,
+    cells: Html,
 }
 
 #[derive(Default)]
@@ -58,7 +58,7 @@ struct FoundInstances {
 pub(crate) async fn section(
     context: &PageContext<'_>,
     service: &DataInfoId,
-) -> Result<Markup, ApiError> {
+) -> Result<Html, ApiError> {
     let state = context.value(STATE).unwrap_or_default();
     let selected = STATES.iter().find(|it| it.0 == state);
     let (_, _, has_state) = selected.ok_or_else(|| ApiError::Parameter {
@@ -134,11 +134,12 @@ async fn find(
             }
             if has_state(&it) {
                 let cells = html! { td { (health_badge(&it)) } (cells(&Target { context, service, address: &it.address }, &it)) };
-                budget.add(cells.0.len())?;
+                let cells = cells.into_string();
+                budget.add(cells.len())?;
                 found.rows.push(Row {
                     address: it.address,
                     is_enabled: it.instance.enabled,
-                    cells,
+                    cells: Html::from_already_escaped(cells),
                 });
             }
         }
@@ -161,7 +162,7 @@ fn matches(it: &EffectiveInstance, word: &str) -> bool {
 }
 
 /// The cells that follow the health.
-pub(super) fn cells(target: &Target<'_>, it: &EffectiveInstance) -> Markup {
+pub(super) fn cells(target: &Target<'_>, it: &EffectiveInstance) -> Html {
     let metadata = &it.instance.metadata;
     let is_long = |text: &str| text.chars().nth(METADATA_CHARS_MAX).is_some();
     let is_cut = metadata.len() > METADATA_ENTRIES_MAX

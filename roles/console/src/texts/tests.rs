@@ -130,10 +130,12 @@ fn every_call_gives_the_values_of_its_text() {
 
 #[test]
 fn a_value_stays_text_and_is_not_searched_for_further_values() {
-    let (name, bold, mut out) = ("<i>`{to}`", html! { b { "x" } }, String::new());
-    let values: [(_, &dyn Render); 3] = [("name", &name), ("bold", &bold), ("to", &"/?a&\"")];
+    let (name, bold) = ("<i>`{to}`", html! { b { "x" } });
+    let values: [(_, &dyn ToHtml); 3] = [("name", &name), ("bold", &bold), ("to", &"/?a&\"")];
 
-    write("<{name} `[x] {bold}` [go {bold}](to) {other} ` [", &values, &mut out);
+    let out = Template("<{name} `[x] {bold}` [go {bold}](to) {other} ` [", &values)
+        .to_html()
+        .into_string();
 
     let expected = "&lt;&lt;i&gt;`{to}` <code>[x] <b>x</b></code> <a href=\"/?a&amp;&quot;\">go <b>x</b></a> {other} ` [";
     assert_eq!(out, expected);

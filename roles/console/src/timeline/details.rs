@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_meta_core::overrides::EndReason;
 use rollcall_protocol::message::ToMessage;
 
 use crate::texts::{sentence, text, translated};
 
-pub(super) fn show(stored: &str) -> Markup {
+pub(super) fn show(stored: &str) -> Html {
     let reasons =
         [EndReason::Deregistered, EndReason::Gone, EndReason::Revoked].map(|it| it.to_message());
     if let Some(reason) = reasons.into_iter().find(|it| it == stored) {
@@ -27,7 +27,7 @@ pub(super) fn show(stored: &str) -> Markup {
     joined.unwrap_or_default()
 }
 
-fn parameter(pair: &str) -> Markup {
+fn parameter(pair: &str) -> Html {
     match pair.split_once('=') {
         Some(("weight", weight)) => sentence!("instances.override_weight", weight = weight),
         Some(("enabled", "true")) => html! { (text("instances.online")) },
@@ -39,7 +39,7 @@ fn parameter(pair: &str) -> Markup {
 }
 
 /// Long metadata is cut short, and then no JSON.
-fn edits(json: &str) -> Vec<Markup> {
+fn edits(json: &str) -> Vec<Html> {
     let edits = serde_json::from_str::<BTreeMap<String, Option<String>>>(json).unwrap_or_default();
     if edits.is_empty() {
         return vec![sentence!("timeline.metadata_set", pair = json)];

@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{PoisonError, RwLock, RwLockWriteGuard};
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 const BLOCK_BYTES: u64 = 4096;
 
@@ -68,14 +68,14 @@ fn blocks(offset: u64, bytes: usize) -> Range<u64> {
 }
 
 impl StorageBackend for ScratchFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.content().length)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let content = self.0.read().unwrap_or_else(PoisonError::into_inner);
         if offset.saturating_add(out.len() as u64) > content.length {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
         read_original(&content.file, content.file_bytes, offset, out)?;
         for (&number, block) in content.changed.range(blocks(offset, out.len())) {
@@ -86,18 +86,18 @@ impl StorageBackend for ScratchFile {
     }
 
     /// redb's lengths are whole pages, and so whole blocks.
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
         let mut content = self.content();
         (content.length, content.file_bytes) = (length, content.file_bytes.min(length));
         content.changed.split_off(&length.div_ceil(BLOCK_BYTES));
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let Content { file, file_bytes, changed, .. } = &mut *self.content();
         for number in blocks(offset, data.len()) {
             let block = match changed.entry(number) {

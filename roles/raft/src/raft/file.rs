@@ -223,9 +223,7 @@ impl RaftFile {
     ) -> Result<Vec<LogEntry>, RaftStorageFault> {
         let (mut entries, mut bytes_read) = (Vec::new(), 0);
         let log = self.database.begin_read()?.open_table(LOG.0)?;
-        for record in
-            log.range::<u64>((range.start_bound().cloned(), range.end_bound().cloned()))?
-        {
+        for record in log.range((range.start_bound().cloned(), range.end_bound().cloned()))? {
             let (index, bytes) = record?;
             bytes_read += bytes.value().len();
             if bytes_read > bytes_max && !entries.is_empty() {

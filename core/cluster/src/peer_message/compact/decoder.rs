@@ -241,7 +241,7 @@ impl FrameReader<'_> {
             return self.list(read).map(ShortList::from_vec);
         };
         self.input.0 = rest;
-        Some(ShortList::from_buf([read(self)?]))
+        Some(ShortList::from([read(self)?]))
     }
 
     fn service(&mut self) -> Option<DataInfoId> {

@@ -259,7 +259,7 @@ impl TestCluster {
     fn follow_log(&mut self, node: usize) {
         let (leadership, last) = (self.leadership(node), self.log.len());
         let TestNode { faults, raft, links, .. } = &mut self.nodes[node];
-        let raft = Some(raft).filter(|_| !faults.contains(&Fault::FrozenRaft));
+        let raft = (!faults.contains(&Fault::FrozenRaft)).then_some(raft);
         let mut events = Vec::new();
         for (source, progress) in [(Source::Raft, raft), (Source::Links, links.as_mut())] {
             let Some((delivered, known)) = progress else {

@@ -85,8 +85,8 @@ fn a_silent_node_is_removed_later_only_if_a_node_is_slow() {
 #[test]
 fn two_returning_nodes_do_not_send_their_clients_to_a_dead_one_whose_removal_is_delayed() {
     let mut cluster = TestCluster::of_three();
-    for node in 0..2 {
-        cluster.nodes[node].faults.insert(Fault::Dead);
+    for node in &mut cluster.nodes[0..2] {
+        node.faults.insert(Fault::Dead);
     }
     cluster.leader = None;
     cluster.run(8_000);

@@ -11,8 +11,8 @@ fn a_node_is_cut_off_for_as_long_as_its_peers_may_be_up() {
         assert!(cluster.nodes[2].is_cut_off && !cluster.nodes[1].is_cut_off);
     }
 
-    for node in 0..2 {
-        cluster.nodes[node].faults.insert(Fault::Dead);
+    for node in &mut cluster.nodes[0..2] {
+        node.faults.insert(Fault::Dead);
     }
     cluster.run(3_000);
 

@@ -50,7 +50,7 @@ impl HostEntry {
         visibility: Visibility,
     ) -> Option<Self> {
         let address = InstanceText::parse(text)?;
-        let mut metadata = SmallVec::<[MetadataPair<'_>; 32]>::new();
+        let mut metadata = SmallVec::<MetadataPair<'_>, 32>::new();
         let mut fields = address.fields(|key, value| metadata.push((key, value)));
         metadata.sort_by(|one, other| one.0.cmp(&other.0));
         if let Some(cluster) = visibility.cluster_of(&publisher.register_id, &publisher.zone) {

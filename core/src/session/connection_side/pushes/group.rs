@@ -23,7 +23,7 @@ pub(in crate::session) struct SubscriberGroup {
     pub(in crate::session) scope: Scope,
     pub(in crate::session) zone: Name,
     /// Usually one.
-    pub(in crate::session) subscribers: SmallVec<[SubscriberState; 1]>,
+    pub(in crate::session) subscribers: SmallVec<SubscriberState, 1>,
     pub(super) change_in_flight: bool,
     /// The client may hold a higher version from an isolated node, and ignore its first list.
     pub(super) awaits_renewal: bool,

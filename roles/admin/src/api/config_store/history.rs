@@ -99,8 +99,7 @@ pub async fn follow(configs: &ScopedConfigs, call: &ApiCall) -> Result<HttpRespo
     check_parameters(call, &["namespace", "group", "after"])?;
     configs.has_any(Permission::ReadConfig).then_some(()).ok_or(READ_DENIED)?;
     let after = call.params.raw("after").map(|it| HistoryPosition::try_from(it.to_owned()));
-    let after =
-        after.transpose().map_err(|why| ApiError::Parameter { name: "after", why: why.into() })?;
+    let after = after.transpose().map_err(|why| ApiError::Parameter { name: "after", why })?;
     let names = ConfigSearch::of_names(configs, &call.params);
     let next = changes::after(configs, &names, after).await?;
     Ok(reply::json(&ChangePage {

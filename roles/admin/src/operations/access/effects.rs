@@ -216,7 +216,7 @@ fn gains(key: &AccessKey, earlier: Option<&AccessKey>, had_all_services: bool) -
         gains.extend(
             match wider.len() {
                 0 => None,
-                ..=NAMED_PATTERNS_MAX => {
+                1..=NAMED_PATTERNS_MAX => {
                     Some(message!("permission_for", "{verb} {patterns}", verb, patterns))
                 }
                 _ => Some(message!(

@@ -125,7 +125,7 @@ impl OverrideNote {
             },
             cause: Cause::Automatic,
             by: None,
-            detail: Some(detail).filter(|_| !change.lift),
+            detail: (!change.lift).then_some(detail),
             is_copy: false,
         }))
     }

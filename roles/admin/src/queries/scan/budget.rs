@@ -106,5 +106,5 @@ pub(crate) fn unavailable(why: impl ToMessage) -> Refusal {
 
 /// The refusal of a request that a core of this node did not answer.
 pub(crate) fn core_failure(error: QueryError) -> Refusal {
-    unavailable(&error.to_string())
+    unavailable(error.to_string())
 }

@@ -62,7 +62,7 @@ impl ToMessage for ScanError {
 
 impl From<ScanError> for Refusal {
     fn from(error: ScanError) -> Self {
-        unavailable(&error.to_string())
+        unavailable(error.to_string())
     }
 }
 

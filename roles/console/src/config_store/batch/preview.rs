@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use rollcall_base::admin_api::import_report::ImportAction::{
     self, Abort, Create, Overwrite, Skip, Unchanged,
 };
@@ -29,7 +29,7 @@ const ACTIONS: [(ImportAction, &str, &str); 5] = [
 ];
 
 /// The preview, with the button that stores the batch if nothing prevents that.
-pub(super) async fn render(form: &BatchForm<'_>, plan: &BatchPlan) -> Markup {
+pub(super) async fn render(form: &BatchForm<'_>, plan: &BatchPlan) -> Html {
     let (context, batch) = (form.context, &plan.batch);
     let count = |action| with_action(plan, action).count();
     let written = count(Create) + count(Overwrite);
@@ -71,8 +71,8 @@ fn with_action(plan: &BatchPlan, action: ImportAction) -> impl Iterator<Item = &
 pub(in crate::config_store) fn list(
     class: &str,
     title: &str,
-    lines: impl ExactSizeIterator<Item = impl Render>,
-) -> Markup {
+    lines: impl ExactSizeIterator<Item = impl ToHtml>,
+) -> Html {
     let count = lines.len();
     html! { @if count > 0 { section class=(class) {
         h3 { (title) }
@@ -81,12 +81,12 @@ pub(in crate::config_store) fn list(
     } } }
 }
 
-fn omission_notice(rows: usize) -> Markup {
+fn omission_notice(rows: usize) -> Html {
     html! { @if rows > ROWS_MAX { p.soft { (sentence!("batch.showing", shown = ROWS_MAX, total = figures::count(rows as u64))) } } }
 }
 
 /// One line for each group.
-fn destinations(plan: &BatchPlan) -> Vec<Markup> {
+fn destinations(plan: &BatchPlan) -> Vec<Html> {
     let mut counts = BTreeMap::<_, usize>::new();
     for key in plan.batch.entries.iter().map(|it| it.key()) {
         *counts.entry((key.namespace(), key.group())).or_default() += 1;
@@ -98,14 +98,14 @@ fn destinations(plan: &BatchPlan) -> Vec<Markup> {
 }
 
 /// The warnings about ids that may be display names or typing errors.
-fn unknown_namespaces(context: &PageContext<'_>, plan: &BatchPlan) -> Vec<Markup> {
+fn unknown_namespaces(context: &PageContext<'_>, plan: &BatchPlan) -> Vec<Html> {
     let known = KnownNamespaces::of_entries(context)
         .with(plan.batch.namespaces.iter().map(|it| it.0.clone()));
     let ids = BTreeSet::from_iter(plan.batch.entries.iter().map(|it| it.key().namespace()));
     ids.into_iter().take(ROWS_MAX).filter_map(|id| known.warning(id)).collect()
 }
 
-fn table(context: &PageContext<'_>, plan: &BatchPlan) -> Markup {
+fn table(context: &PageContext<'_>, plan: &BatchPlan) -> Html {
     let rows = ACTIONS.into_iter().flat_map(|(action, label, class)| {
         with_action(plan, action).map(move |it| (it, label, class))
     });
@@ -129,7 +129,7 @@ fn table(context: &PageContext<'_>, plan: &BatchPlan) -> Markup {
 }
 
 /// The diffs of the first entries that exist and differ, if the user may read them.
-async fn differences(context: &PageContext<'_>, plan: &BatchPlan) -> Markup {
+async fn differences(context: &PageContext<'_>, plan: &BatchPlan) -> Html {
     let differing: Vec<_> =
         [Abort, Overwrite].into_iter().flat_map(|it| with_action(plan, it)).collect();
     let readable = differing.iter().filter(|it| context.configs.may_read(it.key()));

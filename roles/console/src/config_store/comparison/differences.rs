@@ -2,7 +2,7 @@
 //!
 //! The longest blocks and lines are shortened first, so that a large change hides no small one.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use rollcall_admin::config_store::diff::{self, Block, Hunk};
 use rollcall_base::text::printable::printable;
 use rollcall_core::limits;
@@ -55,7 +55,7 @@ impl<'a> Row<'a> {
 pub(super) const DIFF_COMMAND: &str = "rollcall config diff";
 
 /// Also returns whether a part is left out. `command` prints the whole diff.
-pub(super) fn differences(old: &str, new: &str, command: &str) -> (Markup, bool) {
+pub(super) fn differences(old: &str, new: &str, command: &str) -> (Html, bool) {
     let hunks = diff::hunks(old, new, limits::CONSOLE_COMPARED_LINES_MAX);
     let headers = hunks.iter().take(limits::CONSOLE_DIFF_LINES_MAX).map(Hunk::header);
     let headers: Vec<_> = headers.collect();

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{io, mem};
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use super::executor::Executor;
 
@@ -151,27 +151,27 @@ fn to_usize(offset: u64) -> usize {
 }
 
 impl StorageBackend for SimStorage {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.content().visible.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let (content, at) = (self.call()?, to_usize(offset));
         let bytes = content.visible.get(at..at + out.len());
-        out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(bytes.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
-        self.change(UnsyncedChange::Length(to_usize(length)))
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
+        Ok(self.change(UnsyncedChange::Length(to_usize(length)))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut content = self.call()?;
         if content.fault == Some(StorageFault::LosesSyncs) {
             let is_length = |change: &UnsyncedChange| matches!(change, UnsyncedChange::Length(_));
             content.changes.retain(is_length);
-            return Err(io::Error::other("the sync fails"));
+            return Err(io::Error::other("the sync fails").into());
         }
         content.syncs += 1;
         let SimStorageContent { synced, changes, outdated, .. } = &mut *content;
@@ -184,17 +184,19 @@ impl StorageBackend for SimStorage {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let write =
             |bytes: &[u8]| self.change(UnsyncedChange::Bytes(to_usize(offset), bytes.to_vec()));
         let fault = self.content().fault;
         match fault {
-            Some(StorageFault::Full) if offset > 0 => Err(io::ErrorKind::StorageFull.into()),
+            Some(StorageFault::Full) if offset > 0 => {
+                Err(io::Error::from(io::ErrorKind::StorageFull).into())
+            }
             Some(StorageFault::Tears) if data.len() > SECTOR_BYTES => {
                 write(&data[..data.len() / 2 / SECTOR_BYTES * SECTOR_BYTES])?;
-                Err(io::Error::other("the write is torn"))
+                Err(io::Error::other("the write is torn").into())
             }
-            _ => write(data),
+            _ => Ok(write(data)?),
         }
     }
 }
