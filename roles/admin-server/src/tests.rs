@@ -105,7 +105,7 @@ impl TestPort {
     }
 
     fn with(mut self, name: &'static str, value: &str) -> Self {
-        self.headers.insert(name, value.parse().expect("a header value"));
+        self.headers.insert(name, value.as_bytes().try_into().expect("a header value"));
         self
     }
 

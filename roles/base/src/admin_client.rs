@@ -315,7 +315,9 @@ impl Request<'_> {
         if !self.body.is_empty() {
             head = head.header("content-type", self.content_type);
         }
-        let bearer = self.token.map(|it| HeaderValue::try_from(format!("Bearer {}", it.reveal())));
+        let bearer = self
+            .token
+            .map(|it| HeaderValue::from_bytes(format!("Bearer {}", it.reveal()).as_bytes()));
         let agent = Connection::agent(stream, bearer.transpose().map_err(http::Error::from)?);
         agent.run(head.header("connection", "close").body(self.body)?)
     }

@@ -63,7 +63,7 @@ pub fn forget(response: &mut HttpResponse) {
 
 fn set_cookie(response: &mut HttpResponse, cookie: Option<String>) {
     let cookie = cookie.unwrap_or_else(|| format!("{COOKIE_NAME}=; Max-Age=0; {ATTRIBUTES}"));
-    if let Ok(cookie) = HeaderValue::try_from(cookie) {
+    if let Ok(cookie) = HeaderValue::from_bytes(cookie.as_bytes()) {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
 }

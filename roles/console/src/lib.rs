@@ -296,7 +296,8 @@ fn sign_in_response(
 pub fn redirect(to: &str) -> HttpResponse {
     let path = to.split('?').next().unwrap_or_default();
     let to = if is_console_path(path) { to } else { ROOT };
-    let to = HeaderValue::try_from(redact_url(to)).unwrap_or(HeaderValue::from_static(ROOT));
+    let to = HeaderValue::from_bytes(redact_url(to).as_bytes())
+        .unwrap_or(HeaderValue::from_static(ROOT));
     let mut response = html_response(StatusCode::SEE_OTHER, html! {});
     response.headers_mut().insert(LOCATION, to);
     response

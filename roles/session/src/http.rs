@@ -114,7 +114,7 @@ impl V1Call {
         for warning in
             [of_query.as_deref(), of_name, self.credential_warning(method)].into_iter().flatten()
         {
-            if let Ok(value) = HeaderValue::try_from(format!("299 - \"{warning}\"")) {
+            if let Ok(value) = HeaderValue::from_bytes(format!("299 - \"{warning}\"").as_bytes()) {
                 headers.append(WARNING, value);
             }
         }

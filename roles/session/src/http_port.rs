@@ -429,7 +429,7 @@ async fn parse_form(request: &HttpRequest) -> Result<Form, HttpError> {
 
 fn redirect(to: String) -> HttpResponse {
     let mut response = reply::typed(reply::TEXT, format!("see {to}\n"));
-    *response.status_mut() = match HeaderValue::try_from(to) {
+    *response.status_mut() = match HeaderValue::from_bytes(to.as_bytes()) {
         Ok(to) => {
             response.headers_mut().insert(LOCATION, to);
             StatusCode::TEMPORARY_REDIRECT

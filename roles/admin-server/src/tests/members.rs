@@ -282,7 +282,9 @@ fn only_these_routes_show_or_change_services_without_an_admin_role() {
     let mut open = std::collections::BTreeSet::new();
     for route in [SESSION, META, DATA].into_iter().flat_map(routes::table) {
         let policy = route.policy;
-        let needs_role = route.path == "/api/operators" || route.path.ends_with("/purge");
+        let needs_role = ["/api/operators", "/console/namespace", "/console/namespace/delete"]
+            .contains(&route.path)
+            || route.path.ends_with("/purge");
         let is_about_configs = policy.configs.is_some() && !needs_role;
         assert_eq!(policy.members == MemberRule::Configs, is_about_configs, "{}", route.path);
         if policy.members.is_scoped() && !is_about_configs {

@@ -233,7 +233,7 @@ fn key_credentials(
 /// A copy of the request with a secret that was already verified as its bearer token.
 pub fn with_bearer(head: &RequestHead, credential: &str) -> Option<RequestHead> {
     let mut head = head.clone();
-    let credential = HeaderValue::from_str(&format!("Bearer {credential}")).ok()?;
+    let credential = HeaderValue::from_bytes(format!("Bearer {credential}").as_bytes()).ok()?;
     head.headers.insert(AUTHORIZATION, credential);
     head.extensions.insert(VerifiedSecret);
     Some(head)

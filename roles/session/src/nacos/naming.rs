@@ -199,7 +199,7 @@ impl NamingHandler {
             "globalAdmin": role == Some(AdminRole::Administer),
             "username": name,
         }));
-        let header = HeaderValue::try_from(format!("Bearer {token}")).ok();
+        let header = HeaderValue::from_bytes(format!("Bearer {token}").as_bytes()).ok();
         let headers = response.headers_mut();
         headers.extend(header.map(|it| (AUTHORIZATION, it)));
         Ok(response)

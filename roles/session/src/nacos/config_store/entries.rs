@@ -189,7 +189,7 @@ fn with_headers(mut response: HttpResponse, version: &ChosenVersion) -> HttpResp
     let gray = beta.or(version.tag().map(|tag| ("tag", tag)));
     for (name, value) in headers.into_iter().chain(gray) {
         // A format that an operator has set need not be a valid header value.
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             response.headers_mut().insert(name, value);
         }
     }

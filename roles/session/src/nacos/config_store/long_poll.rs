@@ -89,7 +89,7 @@ fn short_poll_response(changed: &[ConfigName], client_version: Option<&str>) -> 
         ("probe-modify-response", long_poll::encode_legacy(changed)),
         ("probe-modify-response-new", long_poll::encode(changed)),
     ] {
-        if let Ok(value) = HeaderValue::try_from(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             response.headers_mut().insert(name, value);
         }
     }
