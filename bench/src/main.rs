@@ -17,6 +17,7 @@ use std::process::ExitCode;
 
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches};
+use rollcall_features as _;
 
 use args::roster::ServerSelection;
 use args::{Args, Scenario};

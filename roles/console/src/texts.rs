@@ -8,7 +8,7 @@
 //! | `` `text` `` | Code |
 //! | `[text](name)` | A link to the value with that name |
 //!
-//! The key of a [message](rollcall_protocol::message) follows `message.`, and its text has only values. The English
+//! The key of a [message](rollcall_protocol::message!) follows `message.`, and its text has only values. The English
 //! catalog has it only if the source's text would mislead here, for example by naming an option of a command.
 
 #[cfg(test)]

@@ -4,12 +4,11 @@ import asyncio
 import os
 from typing import Any
 
+from commands import obey, say
 from v2.nacos import ClientConfigBuilder
 from v2.nacos.ai.model import ai_param as param
 from v2.nacos.ai.model.prompt.prompt import Prompt
 from v2.nacos.ai.nacos_ai_service import NacosAIService
-
-from commands import obey, say
 
 Command = dict[str, Any]
 

@@ -2,10 +2,9 @@
 
 import os
 
+from commands import say
 from v2.nacos import ClientConfigBuilder, ConfigParam, NacosConfigService
 from v2.nacos.common.client_config import TLSConfig
-
-from commands import say
 
 GROUP = 'DEFAULT_GROUP'
 # The prefix of the variables from which the Go SDK reads its TLS settings.

@@ -2,9 +2,8 @@
 
 import asyncio
 
-from v2.nacos import ListInstanceParam
-
 from commands import clusters, say
+from v2.nacos import ListInstanceParam
 
 TASKS = 8
 
@@ -18,7 +17,7 @@ class LookupCommands:
         for service in services:
             try:
                 instances = await self.naming.list_instances(ListInstanceParam(service_name=service, subscribe=True, healthy_only=None))
-            except Exception as error:
+            except Exception as error:  # noqa: BLE001 - the test gets every error of the SDK
                 say('error', message=f'{service}: {error!r}')
             else:
                 say('data', name=service, zones=clusters((it.clusterName, it.ip, it.port, it.metadata) for it in instances))

@@ -4,9 +4,8 @@ import ctypes
 import os
 import signal
 
-from nacos import NacosClient
-
 from commands import say
+from nacos import NacosClient
 
 GROUP = 'DEFAULT_GROUP'
 TIMEOUT_SECONDS = 10

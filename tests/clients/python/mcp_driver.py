@@ -7,11 +7,10 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
+from commands import obey, say
 from mcp import ClientSession, StdioServerParameters, stdio_client
 from nacos_mcp_wrapper.server.nacos_mcp import NacosMCP
 from nacos_mcp_wrapper.server.nacos_settings import NacosSettings
-
-from commands import obey, say
 
 Command = dict[str, Any]
 

@@ -78,7 +78,7 @@ def run(*words, stdin: str = "", token: str = ADMIN_TOKEN):
     """Run the binary and return its standard output."""
     variables = {**os.environ, "ROLLCALL__ADMIN__TOKEN": token}
     done = subprocess.run(
-        [BINARY, *words], input=stdin, env=variables, capture_output=True, text=True
+        [BINARY, *words], input=stdin, env=variables, capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done
     return done.stdout
