@@ -70,7 +70,7 @@ fn a_role_gets_the_permission_from_a_command_or_the_console() {
     let revoked =
         admin.submits("/console/roles/revoke", "role=team&resource=dev:*:*&access=p", &[]);
     assert_page(
-        &revoked,
+        &admin.opens(revoked.header("location").expect("a redirect")),
         200,
         "had the permission to propose drafts for the config entries *#@#dev",
     );
