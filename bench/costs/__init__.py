@@ -1,0 +1,1 @@
+"""The modules of `feature-costs`. `scale-costs` shares the cluster."""
