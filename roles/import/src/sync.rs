@@ -85,7 +85,7 @@ impl ConfigSync {
     /// Runs one round. The error lists the entries that still differ.
     pub fn run_once(mut self) -> Result<(), ImportError> {
         let mut outcome = SyncReport::default();
-        let result = self.round(&mut outcome);
+        let result = self.round(|_| true, &mut outcome);
         outcome.changes(self.job.options.dry_run, usize::MAX).print()?;
         outcome.warnings.iter().for_each(|it| warn(it));
         if result.is_ok() {
@@ -104,7 +104,10 @@ impl ConfigSync {
         while !self.job.stop.is_set() {
             let mut outcome = SyncReport::default();
             let result = self.round_if_due(&mut last, &mut outcome);
-            outcome.print_news(&mut known, matches!(result, Ok(true)))?;
+            outcome.changes(false, limits::SYNC_REPORT_LINES_MAX).print()?;
+            if let Ok(is_whole) = result {
+                outcome.print_new_problems(&mut known, is_whole);
+            }
             match result {
                 Ok(_) if !has_started => outcome.summary(false).print()?,
                 Ok(_) if pause_reported_at.is_some() => report("the sync has resumed"),
@@ -127,24 +130,26 @@ impl ConfigSync {
         Ok(())
     }
 
-    /// Returns whether it has run a round. `last` is the last round that has left nothing to do.
+    /// Runs a round for the namespaces that need one, and returns whether all did. `last` has the change up to which nothing is left to do,
+    /// and the time of the last round for all.
     fn round_if_due(
         &mut self,
         last: &mut Option<(LatestChange, Instant)>,
         outcome: &mut SyncReport,
     ) -> Fallible<bool> {
-        let previous = last.take();
+        let previous = last.take().filter(|(_, at)| at.elapsed() < limits::IMPORT_REVIEW_INTERVAL);
         let latest = self.job.source.latest_change()?;
-        if let Some((change, at)) = previous
-            && latest == Some(change)
-            && at.elapsed() < limits::IMPORT_REVIEW_INTERVAL
-        {
-            *last = previous;
-            return Ok(false);
-        }
-        self.round(outcome)?;
-        *last = latest.filter(|_| !outcome.has_deferred).map(|it| (it, Instant::now()));
-        Ok(true)
+        let changed = match previous.zip(self.job.source.cluster()) {
+            Some(((change, _), _)) if latest == Some(change) => Some(BTreeSet::new()),
+            Some(((change, _), source)) => source.changed_namespaces(change)?,
+            None => None,
+        };
+        let is_due = |id: &str| changed.as_ref().is_none_or(|it| it.contains(id));
+        let is_for_all = self.namespaces.iter().all(|it| is_due(it.id()));
+        self.round(is_due, outcome)?;
+        let at = previous.filter(|_| !is_for_all).map_or_else(Instant::now, |(_, at)| at);
+        *last = latest.filter(|_| !outcome.has_deferred).map(|it| (it, at));
+        Ok(is_for_all)
     }
 
     /// A sync of a cluster to itself would mark all of its entries as copies, which a later sync may replace.
@@ -160,12 +165,12 @@ impl ConfigSync {
         Ok(())
     }
 
-    fn round(&mut self, outcome: &mut SyncReport) -> Fallible {
+    fn round(&mut self, is_due: impl Fn(&str) -> bool, outcome: &mut SyncReport) -> Fallible {
         if !self.are_sides_distinct {
             self.check_sides_distinct()?;
         }
         let (mut refusals, count) = (Vec::new(), self.namespaces.len());
-        for namespace in &mut self.namespaces {
+        for namespace in self.namespaces.iter_mut().filter(|it| is_due(it.id())) {
             match namespace.round(&self.job, outcome) {
                 Ok(()) => {}
                 Err(error) if error.is_transient() || count == 1 => return Err(error),

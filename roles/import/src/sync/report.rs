@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rollcall_base::output::{Output, WriteError, report, warn};
+use rollcall_base::output::{Output, report, warn};
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::ConfigKey;
 
@@ -86,28 +86,22 @@ impl SyncReport {
         lines
     }
 
-    /// Prints the changes, and the problems and warnings that are not `known`. Only a whole round shows that one has ended.
-    pub(super) fn print_news(
-        &self,
-        known: &mut BTreeSet<String>,
-        is_whole: bool,
-    ) -> Result<(), WriteError> {
+    /// Prints the problems and warnings that are not `known`. Only a whole round shows that one has ended.
+    pub(super) fn print_new_problems(&self, known: &mut BTreeSet<String>, is_whole: bool) {
         let most = limits::SYNC_REPORT_LINES_MAX;
-        self.changes(false, most).print()?;
-        if !is_whole {
-            return Ok(());
-        }
         let warnings = self.warnings.iter().filter(|it| !known.contains(*it)).cloned();
         let problems = self.problem_lines(most, |it| !known.contains(it));
         for line in limited(warnings.collect(), most, "warnings").iter().chain(&problems) {
             warn(line);
         }
         let current = self.conflicts.iter().chain(&self.failures).chain(&self.warnings);
+        if !is_whole {
+            return known.extend(current.cloned());
+        }
         let earlier = std::mem::replace(known, current.cloned().collect());
         if known.is_empty() && !earlier.is_empty() {
             report("no conflict or warning remains");
         }
-        Ok(())
     }
 }
 

@@ -41,6 +41,12 @@ pub(super) struct LatestChange {
     time_ms: u64,
 }
 
+impl LatestChange {
+    fn of(row: &VersionRow) -> Self {
+        Self { version: row.change.version, time_ms: row.change.time_ms }
+    }
+}
+
 pub(super) struct StoreClient {
     side: StoreSide,
     pub(super) nodes: ImportTarget,
@@ -56,6 +62,17 @@ impl StoreClient {
     /// `None` if the history is empty, and so cannot show whether anything has changed.
     pub(super) fn latest_change(&self) -> Fallible<Option<LatestChange>> {
         self.request(require_current)
+    }
+
+    /// The namespaces that were changed after `earlier`. `None` if one page of the history does not reach back to it.
+    pub(super) fn changed_namespaces(
+        &self,
+        earlier: LatestChange,
+    ) -> Fallible<Option<BTreeSet<String>>> {
+        let page = self.request(|node| current_history(node, limits::CONFIG_VERSIONS_PAGE_MAX))?;
+        let later = page.versions.iter().position(|it| LatestChange::of(it) == earlier);
+        let rows = later.map(|count| page.versions.into_iter().take(count));
+        Ok(rows.map(|rows| rows.map(|it| it.change.namespace).collect()))
     }
 
     /// Lists a namespace on one node, after a majority has confirmed that the node is current.
@@ -145,16 +162,22 @@ pub(super) fn key_query(key: &ConfigKey) -> String {
     query(&[("namespace", key.namespace()), ("group", key.group()), ("dataId", key.data_id())])
 }
 
-fn require_current(node: &AdminClient) -> Fallible<Option<LatestChange>> {
-    let page: VersionPage = node.request_json("GET", "/api/config/history?limit=1", "")?;
+/// The latest versions. Fails unless a majority has confirmed that the node has them all.
+fn current_history(node: &AdminClient, limit: usize) -> Fallible<VersionPage> {
+    let path = format!("/api/config/history?limit={limit}");
+    let page: VersionPage = node.request_json("GET", &path, "")?;
     if page.stale {
         return Err(StatusError::Unavailable(format!(
             "{} may lack recent changes: a majority of the meta nodes has not confirmed its state",
             node.address
         )));
     }
-    let newest = page.versions.first().map(|it| &it.change);
-    let newest = newest.map(|it| LatestChange { version: it.version, time_ms: it.time_ms });
+    Ok(page)
+}
+
+fn require_current(node: &AdminClient) -> Fallible<Option<LatestChange>> {
+    let page = current_history(node, 1)?;
+    let newest = page.versions.first().map(LatestChange::of);
     // A search that has ended early names its position, which moves with every change.
     Ok(newest.or(page.next.map(|version| LatestChange { version, time_ms: 0 })))
 }

@@ -219,6 +219,23 @@ fn a_follower_outlasts_both_nodes_and_reports_each_problem_once() {
 }
 
 #[test]
+fn a_follower_of_two_namespaces_reports_the_changes_and_conflicts_of_each() {
+    let [source, target] = [node(), node()];
+    Operator::of(&source).each(&["set a 1", "set b 1 --namespace dev"]);
+    let follower = Follower::start(&sync_from(&source, "--namespace dev"), &target);
+    follower.wait_for("2 created");
+    Operator::of(&target).each(&["set b mine --namespace dev"]);
+
+    Operator::of(&source).each(&["set c 1 --namespace other", "set a 2"]);
+    follower.wait_for("Updated");
+    Operator::of(&source).each(&["set b 2 --namespace dev"]);
+    follower.wait_for("b: edited");
+
+    let contents = ["a", "b --namespace dev"].map(|it| Operator::of(&target).content(it));
+    assert_eq!(contents, ["2", "mine"]);
+}
+
+#[test]
 fn a_source_without_a_majority_is_not_used() {
     let cluster = Cluster::new();
     let (mut sources, target) = (cluster.start_all(), node());
