@@ -80,12 +80,12 @@ impl Certificates {
             .output()
     }
 
-    /// Scans these ports with a client certificate and checks their TLS against Mozilla's
-    /// intermediate server configuration.
+    /// Scans these ports with a client certificate and checks their TLS against the
+    /// intermediate configuration of TLSRef.
     pub fn scan(&self, ports: &[SocketAddr]) -> Output {
         crate::cpu::claim();
         let mut scan = scanner();
-        scan.args(["--mozilla_config", "intermediate", "--certinfo_ca_file"]);
+        scan.args(["--tls_config", "intermediate", "--certinfo_ca_file"]);
         scan.arg(self.file("nodes-ca.pem"));
         scan.arg("--cert").arg(self.file("client.pem"));
         scan.arg("--key").arg(self.file("client.key"));

@@ -25,6 +25,7 @@
 
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <java.release>25</java.release>
   </properties>
 
   <dependencyManagement>
@@ -78,7 +79,7 @@
           <artifactId>maven-compiler-plugin</artifactId>
           <version>3.11.0</version>
           <configuration>
-            <release>25</release>
+            <release>${java.release}</release>
             <excludes>
               <!-- For the modules that have SOFARPC, Dubbo, Spring, and Nacos. -->
               <exclude>rollcall/RpcDriver.java</exclude>

@@ -1,6 +1,7 @@
 """The commands for the HTTP config client. Its snapshots are off, so every value comes from a server."""
 
 import ctypes
+import multiprocessing
 import os
 import signal
 
@@ -12,6 +13,7 @@ TIMEOUT_SECONDS = 10
 PR_SET_PDEATHSIG = 1
 
 # The client forks a helper process for its listeners, which must not outlive a killed driver.
+multiprocessing.set_start_method('fork')
 os.register_at_fork(after_in_child=lambda: ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL))
 
 

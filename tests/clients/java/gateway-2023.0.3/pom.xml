@@ -11,6 +11,11 @@
   <artifactId>gateway-2023.0.3</artifactId>
   <packaging>pom</packaging>
 
+  <properties>
+    <!-- Spring Boot 3.2 cannot read later class files. -->
+    <java.release>21</java.release>
+  </properties>
+
   <dependencyManagement>
     <dependencies>
       <!-- Spring wants a later one than the other clients. -->
