@@ -353,7 +353,10 @@ impl<P: RaftPeers> RaftNode<P> {
         let snapshot_index = self.metrics.borrow().0.snapshot.map(|last| last.index);
         let snapshot_bytes = self.disk.snapshot_size().get();
         let step = self.replica.growth.borrow_mut().next_step(snapshot_index, snapshot_bytes);
-        let Some(step) = step else {
+        // openraft ignores a second request for a snapshot, but publishes its metrics, which would repeat the request at once.
+        let is_possible =
+            |it: &Compaction| *it != Compaction::Snapshot || !self.replica.is_building_snapshot();
+        let Some(step) = step.filter(is_possible) else {
             return;
         };
         self.is_compacting.set(true);

@@ -67,6 +67,8 @@ pub(crate) struct Replica {
     applied: RefCell<AppliedState>,
     last_command: Cell<Option<u64>>,
     pub(super) growth: RefCell<LogGrowth>,
+    /// Has one more reference while a snapshot is being built.
+    builders: Rc<()>,
     /// The snapshot that openraft last read, and when. It reads the snapshot again for each attempt to reach a node that is down.
     served: RefCell<Option<(RaftSnapshotMeta, Arc<EncodedState>, Instant)>>,
 }
@@ -95,6 +97,10 @@ impl Replica {
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         });
         Ok(LocalLog { committed: applied.state, unconfirmed: commands.collect() })
+    }
+
+    pub(super) fn is_building_snapshot(&self) -> bool {
+        Rc::strong_count(&self.builders) > 1
     }
 
     pub(super) fn expire_served_snapshot(&self) {
@@ -191,6 +197,7 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
         self.replica.growth.borrow_mut().on_snapshot();
         ClusterSnapshotBuilder {
             disk: self.disk.clone(),
+            _counted: Rc::clone(&self.replica.builders),
             events: Rc::clone(&self.events),
             last_event: self.events.borrow().last_index(),
             // The clone shares the stored values and the config entries.
@@ -245,6 +252,7 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
 #[derive(Debug)]
 pub(crate) struct ClusterSnapshotBuilder {
     disk: RaftDisk,
+    _counted: Rc<()>,
     events: Rc<RefCell<ConsensusEventQueue>>,
     /// The index of the last command that the state includes.
     last_event: u64,

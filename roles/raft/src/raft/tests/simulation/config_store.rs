@@ -20,6 +20,7 @@ use super::world::{NODE_COUNT, World};
 use super::{
     CATCH_UP_TIMEOUT, FAULTS, SeededRun, for_each_seed, restart_all, settle, start_fast_cluster,
 };
+use crate::raft::types::Instant;
 
 const SEEDS: u64 = 3;
 const CLIENTS: u64 = 3;
@@ -213,6 +214,39 @@ fn a_snapshot_replaces_config_writes_only_after_their_history_is_saved() {
         assert!(!has_snapshot(&world));
         saved.store(events.borrow().last_index(), Ordering::Release);
         world.until("a snapshot", CATCH_UP_TIMEOUT, has_snapshot).await;
+    });
+}
+
+#[test]
+fn a_snapshot_that_is_due_while_another_waits_keeps_no_node_busy() {
+    let run = SeededRun(1, World::new(1, false));
+    let world = Rc::clone(&run.1);
+    run.1.run(async move {
+        let leader = start_fast_cluster(&world).await;
+        let (node, saved) = (world.node(leader).expect("it runs"), Arc::new(AtomicU64::new(0)));
+        node.events.borrow_mut().saved_index = Some(Arc::clone(&saved));
+        let mut metrics = node.raft.metrics();
+        Runtime::spawn(async move {
+            let (mut changed_at, mut count) = (Instant::now(), 0);
+            while metrics.changed().await.is_ok() {
+                let now = Instant::now();
+                (changed_at, count) = (now, if now == changed_at { count + 1 } else { 0 });
+                assert!(count < 1_000, "Raft never waits");
+            }
+        });
+
+        let mut client = Client { world: Rc::clone(&world), id: 1, sequence: 0 };
+        for number in 0..=2 * limits::RAFT_REPLAY_BYTES_MAX / 500_000 + 2 {
+            let content = format!("{number}{}", "x".repeat(500_000));
+            assert_eq!(client.commit(put("a", &content, ConfigCondition::Any)).await.1, Ok(1));
+        }
+
+        let last = node.events.borrow().last_index();
+        saved.store(last, Ordering::Release);
+        let is_compacted = |_: &World| {
+            node.raft.metrics().borrow().snapshot.is_some_and(|it| it.index >= last - 3)
+        };
+        world.until("the second snapshot", CATCH_UP_TIMEOUT, is_compacted).await;
     });
 }
 
