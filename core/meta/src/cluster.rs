@@ -24,7 +24,7 @@ use uploads::Uploads;
 
 pub use encoded::EncodedState;
 pub use round::TableRound;
-pub use uploads::{CommandPiece, CommandPieces};
+pub use uploads::{CommandPiece, CommandPieces, CommitSize};
 
 /// The permanent id of a cluster, independent of its name. The bootstrapping node chooses it at
 /// random.

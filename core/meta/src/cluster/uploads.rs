@@ -40,16 +40,37 @@ pub struct CommandPieces {
     encoded: Vec<u8>,
     offset: usize,
     index: usize,
-    size: usize,
+    /// That of the next piece.
+    pub size: CommitSize,
 }
 
-impl CommandPieces {
-    /// Adapts the size of the next piece to the time that the commit of the last one took.
-    pub fn on_committed(&mut self, elapsed: Duration) {
-        if elapsed < limits::COMMAND_PIECE_DURATION_MAX / 2 {
-            self.size = limits::COMMAND_PIECE_BYTES_MAX.min(2 * self.size);
+/// The most bytes that a node commits at once. It follows the speed of the node's commits.
+#[derive(Clone, Copy, Debug)]
+pub struct CommitSize(usize);
+
+impl Default for CommitSize {
+    fn default() -> Self {
+        Self(limits::COMMAND_PIECE_BYTES)
+    }
+}
+
+impl CommitSize {
+    /// The size that no node exceeds.
+    pub const MAX: Self = Self(limits::COMMAND_PIECE_BYTES_MAX);
+
+    pub fn bytes(self) -> usize {
+        self.0
+    }
+
+    /// The size after a commit of this many bytes. A small one does not show that the links are fast.
+    #[must_use]
+    pub fn after_commit(self, bytes: usize, elapsed: Duration) -> Self {
+        if elapsed < limits::COMMAND_PIECE_DURATION_MAX / 2 && bytes >= self.0 {
+            Self(limits::COMMAND_PIECE_BYTES_MAX.min(2 * self.0))
         } else if elapsed > limits::COMMAND_PIECE_DURATION_MAX {
-            self.size = limits::COMMAND_PIECE_BYTES.max(self.size / 2);
+            Self(limits::COMMAND_PIECE_BYTES.max(self.0 / 2))
+        } else {
+            self
         }
     }
 }
@@ -58,7 +79,7 @@ impl Iterator for CommandPieces {
     type Item = CommandPiece;
 
     fn next(&mut self) -> Option<CommandPiece> {
-        let bytes = self.encoded[self.offset..].chunks(self.size).next()?;
+        let bytes = self.encoded[self.offset..].chunks(self.size.0).next()?;
         self.offset += bytes.len();
         self.index += 1;
         Some(CommandPiece {
@@ -79,7 +100,7 @@ impl CommandPiece {
                 .expect("strings, numbers and lists always serialize"),
             offset: 0,
             index: 0,
-            size: limits::COMMAND_PIECE_BYTES,
+            size: CommitSize::default(),
         }
     }
 
@@ -168,12 +189,15 @@ mod tests {
     fn pieces_grow_only_while_their_commits_are_fast() {
         let mut pieces = CommandPiece::split(&command(30), 1, 1);
 
-        let kib = [200, 5, 100, 5, 5, 200].map(|millis| {
-            pieces.on_committed(Duration::from_millis(millis));
-            pieces.next().unwrap().bytes.len() >> 10
+        let kib = [200, 5, 100, 5, 5, 200, 5].map(|millis| {
+            let bytes = pieces.next().unwrap().bytes.len();
+            pieces.size = pieces.size.after_commit(bytes, Duration::from_millis(millis));
+            bytes >> 10
         });
 
-        assert_eq!(kib, [60, 120, 120, 240, 240, 120]);
+        assert_eq!(kib, [60, 60, 120, 120, 240, 240, 120]);
+        let after_small = CommitSize::default().after_commit(1_000, Duration::ZERO);
+        assert_eq!(after_small.bytes(), limits::COMMAND_PIECE_BYTES);
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub const RAFT_LOG_TAIL_BYTES_MAX: usize = 1 << 20;
 /// A larger admin command enters the log in pieces of this size, because heartbeats wait behind an entry
 /// on its link. A piece takes 50 ms at 10 Mbit/s.
 pub const COMMAND_PIECE_BYTES: usize = 60 << 10;
-/// Pieces grow to this size while their commits are fast. A follower outside the fast majority still
+/// While a node's commits are fast, its pieces and whole commands grow to this size. A follower outside the fast majority still
 /// receives one within 200 ms at 10 Mbit/s.
 pub const COMMAND_PIECE_BYTES_MAX: usize = 4 * COMMAND_PIECE_BYTES;
 /// Pieces shrink if a commit takes longer, and grow if it takes less than half as long.

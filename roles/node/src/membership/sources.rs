@@ -15,7 +15,9 @@ use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{RunningCore, rt};
 use rollcall_meta_core::MetaCommand;
-use rollcall_meta_core::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, CommandResult};
+use rollcall_meta_core::cluster::{
+    ClusterApplied, ClusterCommand, ClusterRefusal, CommandResult, CommitSize,
+};
 use rollcall_meta_core::consensus::{ConsensusEvent, LogIndex, NotCommitted, ProposalId};
 use rollcall_meta_core::membership::{Event, Source};
 use rollcall_protocol::machine::Instant;
@@ -41,6 +43,7 @@ pub(super) struct ConsensusSources {
     pending: RefCell<BTreeMap<ProposalId, PendingProposal>>,
     /// The number of commands that are being committed in pieces.
     pub(super) uploads: Cell<usize>,
+    pub(super) commit_size: Cell<CommitSize>,
     pub(super) commit_latency: Cell<LatencyTotals>,
 }
 
@@ -48,6 +51,8 @@ pub(super) struct ConsensusSources {
 struct PendingProposal {
     source: Source,
     started_at: Instant,
+    /// The size of the command. `None` if it is committed in pieces, which are proposals of their own.
+    bytes: Option<usize>,
     /// Set for an admin command.
     admin_command: Option<MetaCommand>,
     /// The cores' replies, once the admin command is committed and sent to them.
@@ -78,17 +83,20 @@ impl ConsensusSources {
         };
         // A write that changes no config entry is answered without a commit.
         let is_committed = match outcome {
-            // Each piece of a large command has been counted.
-            _ if pending.admin_command.as_ref().is_some_and(MetaCommand::is_large) => false,
             Ok(result) if pending.admin_command.as_ref().is_some_and(MetaCommand::is_config) => {
                 matches!(result, Ok(ClusterApplied::Admin(it)) if it.changed_configs() > 0)
             }
             other => other.is_ok(),
         };
-        if is_committed {
-            let mut commits = self.commit_latency.get();
-            commits.add(Clock::monotonic().since(pending.started_at));
-            self.commit_latency.set(commits);
+        let elapsed = Clock::monotonic().since(pending.started_at);
+        if let Some(bytes) = pending.bytes {
+            let committed_bytes = if is_committed { bytes } else { 0 };
+            self.commit_size.update(|size| size.after_commit(committed_bytes, elapsed));
+            if is_committed {
+                let mut commits = self.commit_latency.get();
+                commits.add(elapsed);
+                self.commit_latency.set(commits);
+            }
         }
         if let Some(responder) = pending.responder {
             // The proposer may have been cancelled.
@@ -201,17 +209,23 @@ impl ClusterMember {
         self.sources.raft_threads.take()
     }
 
-    /// Proposes a command. The result goes to the machine, and to `responder` if there is one.
+    /// Proposes a command, in pieces if it exceeds `size`. The result goes to the machine, and to `responder` if there is one.
     pub(super) fn submit(
         self: &Rc<Self>,
         source: Source,
         proposal: ProposalId,
         command: ClusterCommand,
+        size: CommitSize,
         responder: Option<oneshot::Sender<ProposalResult>>,
     ) {
+        let bytes = bincode::serialized_size(&command).map_or(usize::MAX, |it| it as usize);
+        let is_split = matches!(command, ClusterCommand::Admin(_))
+            && bytes > size.bytes()
+            && self.state().settings().is_upgraded();
         let pending = PendingProposal {
             source,
             started_at: Clock::monotonic(),
+            bytes: (!is_split).then_some(bytes),
             admin_command: match &command {
                 ClusterCommand::Admin(command) => Some(command.clone()),
                 _ => None,
@@ -221,10 +235,7 @@ impl ClusterMember {
         };
         // Bounded by the sources' limits of pending proposals.
         self.sources.pending.borrow_mut().insert(proposal, pending);
-        if let ClusterCommand::Admin(command) = &command
-            && self.state().settings().is_upgraded()
-            && command.is_large()
-        {
+        if is_split && let ClusterCommand::Admin(command) = &command {
             return rt::spawn(Rc::clone(self).upload(source, proposal, command.clone()));
         }
         if !self.sources.submit(source, proposal, command) {
@@ -237,10 +248,11 @@ impl ClusterMember {
         self: &Rc<Self>,
         source: Source,
         command: ClusterCommand,
+        size: CommitSize,
     ) -> ProposalResult {
         let (responder, result) = oneshot::channel();
         let proposal = self.machine.borrow_mut().next_proposal_id();
-        self.submit(source, proposal, command, Some(responder));
+        self.submit(source, proposal, command, size, Some(responder));
         result
             .await
             .unwrap_or(ProposalResult { outcome: Err(NotCommitted::Unknown), core_replies: None })
@@ -248,12 +260,12 @@ impl ClusterMember {
 
     pub(super) async fn propose(self: &Rc<Self>, command: ClusterCommand) -> ProposalResult {
         let source = self.machine().source();
-        self.propose_to(source, command).await
+        self.propose_to(source, command, self.sources.commit_size.get()).await
     }
 
     /// Commits a command for another node. It is never passed on over a link, so it cannot circle.
     pub(super) async fn on_propose(self: Rc<Self>, command: ClusterCommand) -> ProposeResponse {
-        let outcome = self.propose_to(Source::Raft, command).await.outcome?;
+        let outcome = self.propose_to(Source::Raft, command, CommitSize::MAX).await.outcome?;
         Ok((self.last_index(), outcome))
     }
 

@@ -4,7 +4,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_meta_core::MetaCommand;
 use rollcall_meta_core::cluster::{
@@ -49,8 +48,8 @@ impl ClusterMember {
         mut pieces: CommandPieces,
     ) -> Result<CommandResult, NotCommitted> {
         let mut outcome = Err(NotCommitted::Busy);
+        pieces.size = self.sources.commit_size.get();
         while let Some(piece) = pieces.next() {
-            let started_at = Clock::monotonic();
             for _ in 0..PIECE_TRIES {
                 outcome = self.propose(ClusterCommand::Piece(piece.clone())).await.outcome;
                 // A repetition of the last piece would not get the command's result.
@@ -59,7 +58,7 @@ impl ClusterMember {
                 }
                 rt::sleep(limits::LEASE_RENEW_INTERVAL).await;
             }
-            pieces.on_committed(Clock::monotonic().since(started_at));
+            pieces.size = self.sources.commit_size.get();
             if outcome.clone()? == Err(ClusterRefusal::Incomplete) {
                 return Err(NotCommitted::Busy);
             }
