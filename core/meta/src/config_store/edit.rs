@@ -52,7 +52,9 @@ impl EditRules {
         }
         match command {
             ConfigCommand::Put { entry, expected } => {
-                check(expected, set.counterpart(entry))?;
+                if *expected != ConfigCondition::Any {
+                    check(expected, set.counterpart(entry))?;
+                }
                 self.put(set, entry).map(Vec::from_iter)
             }
             ConfigCommand::RemoveIf { key, md5 }
@@ -164,9 +166,7 @@ impl EditRules {
         if totals.memory_bytes > limit.max(set.totals().memory_bytes) {
             return Err(ConfigRefusal::OutOfMemory { limit });
         }
-        set.insert(Arc::clone(&entry));
-        let after = set.counterpart(&entry).cloned();
-        Ok(Some(EditedEntry { key, before, after }))
+        Ok(Some(EditedEntry { key, before, after: Some(set.insert(entry)) }))
     }
 }
 

@@ -115,8 +115,8 @@ impl EntryMap {
         passed.map(|chunk| chunk.len()).sum::<usize>() + end.offset - start.offset
     }
 
-    /// Adds an entry, or replaces the one with its id.
-    pub(super) fn insert(&mut self, entry: Arc<ConfigEntry>) {
+    /// Adds an entry, or replaces the one with its id. Returns the [shared] entry that it stores.
+    pub(super) fn insert(&mut self, entry: Arc<ConfigEntry>) -> Arc<ConfigEntry> {
         let entry = shared(entry);
         self.totals.add(&entry);
         let mut position = self.seek_entry(|other| other.id() < entry.id());
@@ -132,16 +132,17 @@ impl EntryMap {
             && stored.id() == entry.id()
         {
             self.totals.remove(stored);
-            *stored = entry;
-            return;
+            *stored = Arc::clone(&entry);
+            return entry;
         }
-        chunk.insert(position.offset, entry);
+        chunk.insert(position.offset, Arc::clone(&entry));
         self.len += 1;
         if chunk.len() > CHUNK_ENTRIES_MAX {
             let upper = chunk.split_off(chunk.len() / 2);
             chunk.shrink_to_fit();
             self.chunks.insert(position.chunk + 1, Arc::new(upper));
         }
+        entry
     }
 
     /// Removes the entry with this id, and returns whether there was one.
@@ -276,7 +277,7 @@ mod tests {
     #[test]
     fn a_change_copies_one_chunk() {
         let mut map = EntryMap::default();
-        (0..5_000).for_each(|number| map.insert(entry(&number.to_string(), "old")));
+        (0..5_000).for_each(|number| drop(map.insert(entry(&number.to_string(), "old"))));
         let copy = map.clone();
 
         map.insert(entry("2500", "new"));

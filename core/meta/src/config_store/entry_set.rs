@@ -60,8 +60,8 @@ impl EntrySet {
         self.gray.all_of(key).chain(self.ordinary.get(key))
     }
 
-    pub(super) fn insert(&mut self, entry: Arc<ConfigEntry>) {
-        self.map_of(&entry).insert(entry);
+    pub(super) fn insert(&mut self, entry: Arc<ConfigEntry>) -> Arc<ConfigEntry> {
+        self.map_of(&entry).insert(entry)
     }
 
     pub(super) fn remove(&mut self, entry: &ConfigEntry) {

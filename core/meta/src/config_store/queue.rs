@@ -4,6 +4,7 @@
 //! the cluster running.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use super::command::{ConfigBatch, ConfigCommand};
 
@@ -17,6 +18,8 @@ pub struct ConfigWriteQueue<R> {
     last_sequence: u64,
     waiting: VecDeque<WaitingWrite<R>>,
     bytes: usize,
+    /// The number of commands that the next batch waits for.
+    expected: usize,
 }
 
 #[derive(Debug)]
@@ -30,7 +33,7 @@ struct WaitingWrite<R> {
 impl<R> ConfigWriteQueue<R> {
     /// Creates the queue of a process. `writer` must be random.
     pub fn new(writer: u64) -> Self {
-        Self { writer, last_sequence: 0, waiting: VecDeque::new(), bytes: 0 }
+        Self { writer, last_sequence: 0, waiting: VecDeque::new(), bytes: 0, expected: 0 }
     }
 
     /// Adds a command. Returns the requester if the queue is full.
@@ -56,6 +59,21 @@ impl<R> ConfigWriteQueue<R> {
     pub fn take_all(&mut self) -> Vec<R> {
         let all = self.take(self.waiting.len());
         all.map(|it| it.requester).collect()
+    }
+
+    /// Records that a batch of `count` commands took `elapsed`, and returns how long the next one may wait until it [is complete](Self::is_gathered).
+    ///
+    /// Clients that write one entry after another would otherwise form two groups, each with a commit of its own.
+    pub fn gather(&mut self, count: usize, elapsed: Duration) -> Option<Duration> {
+        self.expected = self.waiting.len() + count;
+        let is_worthwhile = count >= limits::CONFIG_GATHER_COMMANDS_MIN && !self.is_gathered();
+        is_worthwhile.then(|| limits::CONFIG_GATHER_TIMEOUT.min(elapsed / 2))
+    }
+
+    /// Whether the expected commands have arrived, or fill a batch.
+    pub fn is_gathered(&self) -> bool {
+        self.waiting.len() >= self.expected.min(limits::CONFIG_BATCH_COMMANDS_MAX)
+            || self.bytes >= limits::CONFIG_BATCH_BYTES_MAX
     }
 
     /// The next batch and the requester of each of its commands. The previous batch must have ended.
@@ -107,6 +125,25 @@ mod tests {
         }
 
         assert_eq!(batch_sizes(&mut queue), [(1, 256), (2, 45), (3, 1)]);
+    }
+
+    #[test]
+    fn only_a_batch_of_several_commands_makes_the_next_wait_for_their_clients() {
+        let mut queue = ConfigWriteQueue::new(7);
+        let push = |queue: &mut ConfigWriteQueue<usize>, bytes| {
+            assert_eq!(queue.push(Instant(0), put("a", &"x".repeat(bytes)), 0), Ok(()));
+            queue.is_gathered()
+        };
+        let (short, long) = (Duration::from_millis(4), Duration::from_secs(4));
+        push(&mut queue, 1);
+
+        assert_eq!(queue.gather(1, long), None);
+        assert_eq!(queue.gather(4, long), Some(limits::CONFIG_GATHER_TIMEOUT));
+        assert_eq!(queue.gather(4, short), Some(short / 2));
+        assert_eq!([1; 4].map(|it| push(&mut queue, it)), [false, false, false, true]);
+        assert_eq!(queue.gather(4, short), Some(short / 2));
+        assert!(push(&mut queue, limits::CONFIG_BATCH_BYTES_MAX));
+        assert_eq!(queue.gather(4, short), None);
     }
 
     #[test]

@@ -89,6 +89,10 @@ pub const CONFIG_COMMAND_BYTES_MAX: usize = CONFIG_CONTENT_BYTES_MAX + CONFIG_HE
 pub const CONFIG_BATCH_BYTES_MAX: usize = CONFIG_OLDER_CONTENT_BYTES_MAX;
 /// Maximum number of commands that a node commits together.
 pub const CONFIG_BATCH_COMMANDS_MAX: usize = 256;
+/// After a batch of at least this many commands, the next one waits for their clients to write again.
+pub const CONFIG_GATHER_COMMANDS_MIN: usize = 4;
+/// The limit of that wait. It is also at most half as long as the commit took.
+pub const CONFIG_GATHER_TIMEOUT: Duration = Duration::from_millis(20);
 /// Maximum number of processes whose last batch is remembered, so that a retry is not applied twice.
 pub const CONFIG_WRITERS_MAX: usize = NODES_MAX;
 /// Maximum size of the writes that wait for their batch on one node. A further write is refused.
@@ -113,7 +117,7 @@ pub const CONFIG_UNSAVED_VERSIONS_BYTES_MAX: usize = 32 << 20;
 /// While only config entries change, a cluster node writes its settings file at most this often. The Raft log has them.
 pub const CONFIG_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// It writes sooner when the unsaved changes or the entries that they replace reach this size.
-pub const CONFIG_SAVE_BYTES: usize = 1 << 20;
+pub const CONFIG_SAVE_BYTES: usize = 4 << 20;
 /// How often a snapshot or a write that waits for the history checks whether that is saved.
 pub const CONFIG_SAVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum number of versions on one page.

@@ -7,6 +7,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_admin::{ConfigStoreFacts, Pending, ProposalError, ProposalOutcome};
@@ -38,6 +39,20 @@ struct WriteQueue {
     waiting: RefCell<ConfigWriteQueue<Requester>>,
     /// A task commits the queue.
     is_running: Cell<bool>,
+    /// Dropped when the next batch need not wait any longer.
+    gathering: Cell<Option<oneshot::Sender<()>>>,
+}
+
+impl WriteQueue {
+    /// Waits for the clients of a batch to write again.
+    async fn gather(&self, count: usize, elapsed: Duration) {
+        let Some(timeout) = self.waiting.borrow_mut().gather(count, elapsed) else {
+            return;
+        };
+        let (gathering, gathered) = oneshot::channel();
+        self.gathering.set(Some(gathering));
+        rt::timeout(timeout, gathered).await;
+    }
 }
 
 /// The edit that is being committed.
@@ -64,6 +79,7 @@ impl ConfigWriter {
             Rc::new(WriteQueue {
                 waiting: RefCell::new(ConfigWriteQueue::new(host::random())),
                 is_running: Cell::default(),
+                gathering: Cell::default(),
             })
         };
         Self {
@@ -92,6 +108,9 @@ impl ConfigWriter {
             return self.respond(requester, outcome_of(Err(refusal)));
         }
         let queued = queue.waiting.borrow_mut().push(Clock::monotonic(), command, requester);
+        if queue.waiting.borrow().is_gathered() {
+            queue.gathering.take();
+        }
         self.fail(queued.err(), &ProposalError::NotCommitted(NotCommitted::Busy));
     }
 
@@ -172,6 +191,7 @@ impl AdminSettings {
                 continue;
             }
             let before = self.state().configs().clone();
+            let (started_at, count) = (Clock::monotonic(), requesters.len());
             let result = self.commit_batch(batch, &requesters, &commit).await;
             // The batch has waited for a leader on behalf of the writes behind it.
             if result == Err(ProposalError::NotCommitted(NotCommitted::NoLeader)) {
@@ -185,6 +205,7 @@ impl AdminSettings {
                 audit(&requester.write, &result, [&before, self.state().configs()]);
                 writer.respond(requester, result);
             }
+            queue.gather(count, Clock::monotonic().since(started_at)).await;
         }
     }
 

@@ -43,6 +43,10 @@ pub(super) struct Unescaped {
 
 impl Unescaped {
     pub(super) fn new(text: &str) -> Self {
+        if !text.contains('%') && !text.contains('\\') {
+            let (offsets, depths) = ((0..text.len() + 1).collect(), vec![0; text.len()]);
+            return Self { bytes: text.into(), offsets, depths };
+        }
         let (mut bytes, mut depths) =
             (Vec::with_capacity(text.len()), Vec::with_capacity(text.len()));
         let mut offsets = Vec::with_capacity(text.len() + 1);
@@ -174,10 +178,9 @@ impl Unescaped {
 
 /// Whether a parameter, a header or a field with this name holds a credential.
 pub(super) fn is_credential_name(name: &[u8]) -> bool {
-    let letters = name.iter().filter(|it| it.is_ascii_alphabetic());
-    let name: Vec<u8> = letters.map(u8::to_ascii_lowercase).collect();
-    matches!(&name[..], b"ak" | b"sk")
-        || NAME_ENDINGS.iter().any(|it| name.ends_with(it.as_bytes()))
+    let letters = || name.iter().filter(|it| it.is_ascii_alphabetic()).map(u8::to_ascii_lowercase);
+    let ends_with = |ending: &&str| letters().rev().take(ending.len()).eq(ending.bytes().rev());
+    letters().eq(*b"ak") || letters().eq(*b"sk") || NAME_ENDINGS.iter().any(ends_with)
 }
 
 fn is_word(byte: u8) -> bool {

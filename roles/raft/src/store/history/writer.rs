@@ -3,6 +3,8 @@
 //! A version becomes *surplus* when enough later versions of its entry exist. Surplus versions are
 //! deleted first, so one busy entry cannot evict the history of the others.
 
+use std::collections::BTreeMap;
+
 use redb::{ReadableTable, Table, TableDefinition, WriteTransaction};
 use rollcall_io::encryption::Cipher;
 use rollcall_meta_core::cluster_settings::purges::Purges;
@@ -12,7 +14,7 @@ use zstd::bulk::Compressor;
 
 use super::{
     Bytes, EXTENT_KEY, Extent, HistoryRetention, INDEX, SUMMARIES, StoredVersion, SummaryRow,
-    VERSIONS, records_of, row_of, summary_row,
+    VERSIONS, damaged, parse_row, records_of, row_of, summary_row,
 };
 use crate::database::{METADATA, decode, encode};
 
@@ -62,6 +64,7 @@ pub(in crate::store) fn write(
         cipher: update.cipher,
         extent: Extent { history, expired_id, bytes },
         retention: update.retention,
+        newest_id: 0,
         compressor: Compressor::new(1)?,
         versions: write.open_table(VERSIONS.0)?,
         summaries: write.open_table(SUMMARIES.0)?,
@@ -69,6 +72,7 @@ pub(in crate::store) fn write(
         surplus: write.open_table(SURPLUS)?,
     };
     tables.truncate(shared_id.unwrap_or_default())?;
+    let mut added = BTreeMap::<_, Vec<_>>::new();
     for version in versions {
         let (summary, whole) = match version {
             StoredVersion::Whole(it) if !update.purges.covers(&it.key, it.id) => {
@@ -77,9 +81,14 @@ pub(in crate::store) fn write(
             StoredVersion::Whole(it) => (it.summary().purged(), None),
             StoredVersion::Purged(it) => (it.purged(), None),
         };
-        if summary.id <= last_id {
-            tables.insert(summary, whole)?;
+        if summary.id <= last_id && update.retention.bytes_max > 0 {
+            let (key, id) = (encode(&summary.key), summary.id);
+            tables.insert(&key, summary, whole)?;
+            added.entry(key).or_default().push(id);
         }
+    }
+    for (key, ids) in &added {
+        tables.mark_surplus(key, ids)?;
     }
     for (key, last_id) in update.purges.iter().filter(|_| update.is_purge_due) {
         tables.purge(&encode(key), last_id)?;
@@ -93,6 +102,8 @@ struct HistoryWriter<'a> {
     cipher: &'a Cipher,
     extent: Extent,
     retention: HistoryRetention,
+    /// No table has a higher id.
+    newest_id: u64,
     /// Shared by the versions of one transaction, because it clears its tables at the first use.
     compressor: Compressor<'static>,
     versions: Table<'a, (u64, u32), Bytes>,
@@ -105,14 +116,15 @@ impl HistoryWriter<'_> {
     /// `whole` is the encoded version, unless it is purged.
     fn insert(
         &mut self,
+        key: &[u8],
         summary: VersionSummary,
         whole: Option<Vec<u8>>,
     ) -> Result<(), redb::Error> {
         let id = summary.id;
-        if self.retention.bytes_max == 0 {
-            return Ok(());
+        if id <= self.newest_id {
+            self.remove(id)?;
         }
-        self.remove(id)?;
+        self.newest_id = self.newest_id.max(id);
         let compressed = whole.map_or(Ok(Vec::new()), |it| self.compressor.compress(&it))?;
         let mut bytes = 0;
         for (number, record) in (0..).zip(compressed.chunks(RECORD_BYTES)) {
@@ -120,10 +132,9 @@ impl HistoryWriter<'_> {
             self.versions.insert(key, &*VERSIONS.seal(self.cipher, &key, record.to_vec()))?;
             bytes += record.len().next_power_of_two();
         }
-        let key = encode(&summary.key);
-        self.put_summary(&key, summary, bytes)?;
-        self.index.insert((&*key, id), ())?;
-        self.mark_surplus(&key, id)
+        self.put_summary(key, summary, bytes)?;
+        self.index.insert((key, id), ())?;
+        Ok(())
     }
 
     /// Stores the summary of a version whose records take `record_bytes`.
@@ -163,26 +174,30 @@ impl HistoryWriter<'_> {
         Ok(())
     }
 
-    /// Marks the versions of an entry that are not among its latest, after one was added.
-    fn mark_surplus(&mut self, key: &[u8], added: u64) -> Result<(), redb::Error> {
+    /// Marks the versions of an entry that are not among its latest, after some were added.
+    fn mark_surplus(&mut self, key: &[u8], added: &[u64]) -> Result<(), redb::Error> {
         let (bytes_max, mut bytes) = (self.retention.bytes_max, 0);
         let mut has_ordinary = false;
+        let last_surplus = self.surplus.last()?.map_or(0, |(id, _)| id.value());
         for (later, indexed) in self.index.range((key, 0)..=(key, u64::MAX))?.rev().enumerate() {
             let id = indexed?.0.value().1;
-            if self.surplus.get(id)?.is_some() {
-                // So are all earlier ones, apart from one that a peer has just sent.
-                if added < id {
-                    self.surplus.insert(added, ())?;
+            if id <= last_surplus && self.surplus.get(id)?.is_some() {
+                // So are all earlier ones, apart from those that a peer has just sent.
+                for earlier in added.iter().filter(|it| **it < id) {
+                    self.surplus.insert(earlier, ())?;
                 }
                 break;
             }
-            let row = summary_row(&self.summaries, self.cipher, id)?;
-            bytes += row.bytes;
+            let stored = self.summaries.get(id)?.ok_or_else(damaged)?;
+            let row = SUMMARIES.open(self.cipher, &id, stored.value())?;
+            // The first field of the row.
+            let own_bytes: u64 = decode(&row).ok_or_else(damaged)?;
+            bytes += own_bytes;
             // Changes of gray versions must not displace the last change of the ordinary content.
-            let is_last_ordinary =
-                row.summary.gray_name.is_empty() && !std::mem::replace(&mut has_ordinary, true);
+            let is_last_ordinary = !has_ordinary && parse_row(&row)?.summary.gray_name.is_empty();
+            has_ordinary |= is_last_ordinary;
             let is_kept = if later == 0 || is_last_ordinary {
-                row.bytes <= bytes_max / 2
+                own_bytes <= bytes_max / 2
             } else {
                 later < limits::CONFIG_LATEST_VERSIONS
                     && bytes <= bytes_max / limits::CONFIG_LATEST_VERSIONS_SHARE
@@ -212,6 +227,7 @@ impl HistoryWriter<'_> {
         loop {
             let newest = self.summaries.last()?.map_or(0, |(id, _)| id.value());
             if newest <= last_id {
+                self.newest_id = newest.max(self.surplus.last()?.map_or(0, |(id, _)| id.value()));
                 return Ok(());
             }
             self.remove(newest)?;
