@@ -13,6 +13,7 @@ use serde_bytes::ByteBuf;
 use super::ClusterRefusal;
 use crate::MetaCommand;
 use crate::limits;
+use rollcall_protocol::machine::Instant;
 
 /// Identifies one attempt to commit a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,34 +42,31 @@ pub struct CommandPieces {
     offset: usize,
     index: usize,
     /// That of the next piece.
-    pub size: CommitSize,
+    pub size: usize,
 }
 
-/// The most bytes that a node commits at once. It follows the speed of the node's commits.
-#[derive(Clone, Copy, Debug)]
-pub struct CommitSize(usize);
-
-impl Default for CommitSize {
-    fn default() -> Self {
-        Self(limits::COMMAND_PIECE_BYTES)
-    }
+/// The most bytes that a node commits at once. It follows the speed of the node's recent commits.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CommitSize {
+    bytes: usize,
+    expires_at: Instant,
 }
 
 impl CommitSize {
-    /// The size that no node exceeds.
-    pub const MAX: Self = Self(limits::COMMAND_PIECE_BYTES_MAX);
-
-    pub fn bytes(self) -> usize {
-        self.0
+    pub fn at(self, now: Instant) -> usize {
+        if now < self.expires_at { self.bytes } else { limits::COMMAND_PIECE_BYTES }
     }
 
     /// The size after a commit of this many bytes. A small one does not show that the links are fast.
     #[must_use]
-    pub fn after_commit(self, bytes: usize, elapsed: Duration) -> Self {
-        if elapsed < limits::COMMAND_PIECE_DURATION_MAX / 2 && bytes >= self.0 {
-            Self(limits::COMMAND_PIECE_BYTES_MAX.min(2 * self.0))
-        } else if elapsed > limits::COMMAND_PIECE_DURATION_MAX {
-            Self(limits::COMMAND_PIECE_BYTES.max(self.0 / 2))
+    pub fn after_commit(self, now: Instant, bytes: usize, elapsed: Duration) -> Self {
+        let (size, expires_at) = (self.at(now), now + limits::COMMAND_PIECE_SIZE_LIFETIME);
+        if elapsed > limits::COMMAND_PIECE_DURATION_MAX {
+            Self { bytes: limits::COMMAND_PIECE_BYTES.max(size / 2), ..self }
+        } else if bytes >= size && elapsed < limits::COMMAND_PIECE_DURATION_MAX / 2 {
+            Self { bytes: limits::COMMAND_PIECE_BYTES_MAX.min(2 * size), expires_at }
+        } else if bytes >= size / 2 {
+            Self { bytes: size, expires_at }
         } else {
             self
         }
@@ -79,7 +77,7 @@ impl Iterator for CommandPieces {
     type Item = CommandPiece;
 
     fn next(&mut self) -> Option<CommandPiece> {
-        let bytes = self.encoded[self.offset..].chunks(self.size.0).next()?;
+        let bytes = self.encoded[self.offset..].chunks(self.size).next()?;
         self.offset += bytes.len();
         self.index += 1;
         Some(CommandPiece {
@@ -100,7 +98,7 @@ impl CommandPiece {
                 .expect("strings, numbers and lists always serialize"),
             offset: 0,
             index: 0,
-            size: CommitSize::default(),
+            size: limits::COMMAND_PIECE_BYTES,
         }
     }
 
@@ -186,18 +184,22 @@ mod tests {
     }
 
     #[test]
-    fn pieces_grow_only_while_their_commits_are_fast() {
-        let mut pieces = CommandPiece::split(&command(30), 1, 1);
+    fn pieces_grow_only_while_large_commits_are_fast() {
+        let (mut pieces, now) = (CommandPiece::split(&command(30), 1, 1), Instant(0));
+        let mut size = CommitSize::default().after_commit(now, 1_000, Duration::ZERO);
 
         let kib = [200, 5, 100, 5, 5, 200, 5].map(|millis| {
+            pieces.size = size.at(now);
             let bytes = pieces.next().unwrap().bytes.len();
-            pieces.size = pieces.size.after_commit(bytes, Duration::from_millis(millis));
+            size = size.after_commit(now, bytes, Duration::from_millis(millis));
             bytes >> 10
         });
 
         assert_eq!(kib, [60, 60, 120, 120, 240, 240, 120]);
-        let after_small = CommitSize::default().after_commit(1_000, Duration::ZERO);
-        assert_eq!(after_small.bytes(), limits::COMMAND_PIECE_BYTES);
+        let later = now + limits::COMMAND_PIECE_SIZE_LIFETIME / 2;
+        size = size.after_commit(later, 1_000, Duration::ZERO);
+        let times = [later, now + limits::COMMAND_PIECE_SIZE_LIFETIME];
+        assert_eq!(times.map(|it| size.at(it) >> 10), [240, 60]);
     }
 
     #[test]

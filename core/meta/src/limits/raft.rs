@@ -23,6 +23,8 @@ pub const COMMAND_PIECE_BYTES: usize = 60 << 10;
 pub const COMMAND_PIECE_BYTES_MAX: usize = 4 * COMMAND_PIECE_BYTES;
 /// Pieces shrink if a commit takes longer, and grow if it takes less than half as long.
 pub const COMMAND_PIECE_DURATION_MAX: Duration = Duration::from_millis(120);
+/// Without a large, fast commit for this long, pieces are small again, because the links may have become slow.
+pub const COMMAND_PIECE_SIZE_LIFETIME: Duration = Duration::from_secs(1);
 /// Maximum number of commands that one node commits in pieces at a time.
 pub const UPLOADS_PER_NODE_MAX: usize = 3;
 /// Maximum size of all incomplete commands in the cluster state. The one that has been idle longest makes room.

@@ -27,7 +27,7 @@ impl ClusterMember {
     pub(super) fn perform(self: &Rc<Self>, action: Action) {
         match action {
             Action::Propose { source, proposal, command } => {
-                self.submit(source, proposal, command, self.sources.commit_size.get(), None)
+                self.submit(source, proposal, command, self.sources.commit_bytes_max(), None)
             }
             Action::StartFollowing(after) => self.start_following(after),
             Action::StopFollowing => self.stop_following(),

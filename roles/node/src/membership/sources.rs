@@ -43,7 +43,7 @@ pub(super) struct ConsensusSources {
     pending: RefCell<BTreeMap<ProposalId, PendingProposal>>,
     /// The number of commands that are being committed in pieces.
     pub(super) uploads: Cell<usize>,
-    pub(super) commit_size: Cell<CommitSize>,
+    commit_size: Cell<CommitSize>,
     pub(super) commit_latency: Cell<LatencyTotals>,
 }
 
@@ -68,6 +68,11 @@ pub(super) struct ProposalResult {
 }
 
 impl ConsensusSources {
+    /// The most bytes to commit at once.
+    pub(super) fn commit_bytes_max(&self) -> usize {
+        self.commit_size.get().at(Clock::monotonic())
+    }
+
     /// Hands the cores' replies to the proposer of a committed command, if that is this node.
     pub(super) fn on_applied(&self, command: &MetaCommand, core_replies: CoreReplies) {
         let mut pending = self.pending.borrow_mut();
@@ -88,10 +93,11 @@ impl ConsensusSources {
             }
             other => other.is_ok(),
         };
-        let elapsed = Clock::monotonic().since(pending.started_at);
+        let now = Clock::monotonic();
+        let elapsed = now.since(pending.started_at);
         if let Some(bytes) = pending.bytes {
             let committed_bytes = if is_committed { bytes } else { 0 };
-            self.commit_size.update(|size| size.after_commit(committed_bytes, elapsed));
+            self.commit_size.update(|size| size.after_commit(now, committed_bytes, elapsed));
             if is_committed {
                 let mut commits = self.commit_latency.get();
                 commits.add(elapsed);
@@ -209,18 +215,18 @@ impl ClusterMember {
         self.sources.raft_threads.take()
     }
 
-    /// Proposes a command, in pieces if it exceeds `size`. The result goes to the machine, and to `responder` if there is one.
+    /// Proposes a command, in pieces if it exceeds `bytes_max`. The result goes to the machine, and to `responder` if there is one.
     pub(super) fn submit(
         self: &Rc<Self>,
         source: Source,
         proposal: ProposalId,
         command: ClusterCommand,
-        size: CommitSize,
+        bytes_max: usize,
         responder: Option<oneshot::Sender<ProposalResult>>,
     ) {
         let bytes = bincode::serialized_size(&command).map_or(usize::MAX, |it| it as usize);
         let is_split = matches!(command, ClusterCommand::Admin(_))
-            && bytes > size.bytes()
+            && bytes > bytes_max
             && self.state().settings().is_upgraded();
         let pending = PendingProposal {
             source,
@@ -248,11 +254,11 @@ impl ClusterMember {
         self: &Rc<Self>,
         source: Source,
         command: ClusterCommand,
-        size: CommitSize,
+        bytes_max: usize,
     ) -> ProposalResult {
         let (responder, result) = oneshot::channel();
         let proposal = self.machine.borrow_mut().next_proposal_id();
-        self.submit(source, proposal, command, size, Some(responder));
+        self.submit(source, proposal, command, bytes_max, Some(responder));
         result
             .await
             .unwrap_or(ProposalResult { outcome: Err(NotCommitted::Unknown), core_replies: None })
@@ -260,12 +266,13 @@ impl ClusterMember {
 
     pub(super) async fn propose(self: &Rc<Self>, command: ClusterCommand) -> ProposalResult {
         let source = self.machine().source();
-        self.propose_to(source, command, self.sources.commit_size.get()).await
+        self.propose_to(source, command, self.sources.commit_bytes_max()).await
     }
 
     /// Commits a command for another node. It is never passed on over a link, so it cannot circle.
     pub(super) async fn on_propose(self: Rc<Self>, command: ClusterCommand) -> ProposeResponse {
-        let outcome = self.propose_to(Source::Raft, command, CommitSize::MAX).await.outcome?;
+        let outcome =
+            self.propose_to(Source::Raft, command, limits::COMMAND_PIECE_BYTES_MAX).await.outcome?;
         Ok((self.last_index(), outcome))
     }
 

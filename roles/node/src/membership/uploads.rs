@@ -48,7 +48,7 @@ impl ClusterMember {
         mut pieces: CommandPieces,
     ) -> Result<CommandResult, NotCommitted> {
         let mut outcome = Err(NotCommitted::Busy);
-        pieces.size = self.sources.commit_size.get();
+        pieces.size = self.sources.commit_bytes_max();
         while let Some(piece) = pieces.next() {
             for _ in 0..PIECE_TRIES {
                 outcome = self.propose(ClusterCommand::Piece(piece.clone())).await.outcome;
@@ -58,7 +58,7 @@ impl ClusterMember {
                 }
                 rt::sleep(limits::LEASE_RENEW_INTERVAL).await;
             }
-            pieces.size = self.sources.commit_size.get();
+            pieces.size = self.sources.commit_bytes_max();
             if outcome.clone()? == Err(ClusterRefusal::Incomplete) {
                 return Err(NotCommitted::Busy);
             }
