@@ -72,7 +72,7 @@ fn a_role_gets_the_permission_from_a_command_or_the_console() {
     assert_page(
         &admin.opens(revoked.header("location").expect("a redirect")),
         200,
-        "had the permission to propose drafts for the config entries *#@#dev",
+        "had the permission to propose drafts for the config entries * (namespace dev, group *)",
     );
     let role = admin.json("access list-roles")[0].take();
     assert_eq!(
