@@ -192,8 +192,8 @@ fn build_java(project: &str, modules: &[&str]) {
 
 fn run_maven(folder: &Path, project: &str, modules: &[&str]) {
     for module in modules {
-        // Maven keeps the jars of former dependencies. The first build has no such directory.
-        let _ = fs::remove_dir_all(folder.join(module).join("target/lib"));
+        // Maven keeps the classes and jars of former settings. The first build has no such directory.
+        let _ = fs::remove_dir_all(folder.join(module).join("target"));
     }
     run(Command::new("mvn")
         .args(["--quiet", "--batch-mode", "package"])
