@@ -298,7 +298,8 @@ fn mcp() -> Command {
         build(&folder, &outputs, &sources, |folder| {
             let new = ["-m", "venv", "--clear", "target/mcp"];
             run(Command::new("python3.12").args(new).current_dir(folder));
-            let install = ["-m", "pip", "install", "--quiet", "--require-hashes", "-r", "mcp.txt"];
+            let install =
+                ["-m", "pip", "install", "-q", "--require-hashes", "--no-deps", "-r", "mcp.txt"];
             run(Command::new(folder.join(PYTHON)).args(install).current_dir(folder));
             run(Command::new(folder.join(PYTHON)).arg("fetch_model.py").current_dir(folder));
         });
