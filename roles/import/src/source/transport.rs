@@ -230,9 +230,9 @@ fn url_hint(error: &ureq::Error) -> &'static str {
 /// Nacos 1.4 reads only the first of these headers.
 fn with_token<B>(request: RequestBuilder<B>, token: Option<&str>) -> RequestBuilder<B> {
     match token {
-        Some(token) => {
-            request.header("Authorization", format!("Bearer {token}")).header("accessToken", token)
-        }
+        Some(token) => request
+            .header("Authorization", format!("Bearer {token}").as_bytes())
+            .header("accessToken", token.as_bytes()),
         None => request,
     }
 }
