@@ -11,6 +11,10 @@ use crate::access::check_name;
 
 /// What examining the names of an entry costs, in bytes of content.
 const ENTRY_COST_BYTES: usize = 256;
+/// A binary search costs about as much as examining this many entries, so small groups are scanned.
+const SEEK_COST_ENTRIES: usize = 32;
+/// Sorts after every dataId, because none may have this character.
+const AFTER_ALL_NAMES: &str = "\u{10FFFF}";
 
 /// The parameters of a search. An empty one matches everything, except for the namespace.
 #[derive(Clone, Copy, Debug, Default)]
@@ -69,18 +73,58 @@ impl<'a> ConfigSearch<'a> {
         &'s self,
         store: &'s ConfigStore,
     ) -> Box<dyn Iterator<Item = &'s Arc<ConfigEntry>> + 's> {
-        match self.namespace.0[..] {
-            [namespace] => Box::new(store.iter_namespace(namespace)),
-            _ => Box::new(store.iter()),
+        let Some(namespace) = self.namespace.literal() else { return Box::new(store.iter()) };
+        let (group, prefix) = (self.group.literal(), self.data_id.prefix());
+        let mut entries = store.iter_from([namespace, group.unwrap_or_default(), prefix]);
+        if prefix.is_empty() {
+            return Box::new(entries.take(self.scope_size(store, namespace)));
+        }
+        let (is_literal, mut misses) = (self.data_id.literal().is_some(), 0);
+        Box::new(std::iter::from_fn(move || {
+            let entry = entries.next()?;
+            let (key, name) = (entry.key(), entry.key().data_id());
+            if key.namespace() != namespace || group.is_some_and(|it| it != key.group()) {
+                return None;
+            }
+            let is_hit = if is_literal { name == prefix } else { name.starts_with(prefix) };
+            misses = if is_hit { 0 } else { misses + 1 };
+            if misses == SEEK_COST_ENTRIES {
+                let start = if name < prefix { prefix } else { AFTER_ALL_NAMES };
+                (entries, misses) = (store.iter_from([namespace, key.group(), start]), 0);
+            }
+            Some(entry)
+        }))
+    }
+
+    /// The number of matches, if the search selects a whole namespace or group. All candidates match then.
+    pub fn known_count(&self, store: &ConfigStore) -> Option<usize> {
+        let is_whole = (self.group.matches_all() || self.group.literal().is_some())
+            && self.data_id.matches_all()
+            && self.content.matches_all()
+            && self.filter.app.is_empty()
+            && self.filter.kinds.is_empty()
+            && self.tags.is_empty();
+        self.namespace.literal().filter(|_| is_whole).map(|it| self.scope_size(store, it))
+    }
+
+    /// The one namespace that the search covers, unless it has a wildcard.
+    pub fn namespace(&self) -> Option<&'a str> {
+        self.namespace.literal()
+    }
+
+    fn scope_size(&self, store: &ConfigStore, namespace: &str) -> usize {
+        match self.group.literal() {
+            Some(group) => store.count_in_group(namespace, group),
+            None => store.count_in(namespace),
         }
     }
 
     /// Whether the search selects an entry.
     pub fn matches(&self, entry: &ConfigEntry) -> bool {
         let (key, ConfigFilter { app, kinds, .. }) = (entry.key(), self.filter);
-        self.namespace.matches(key.namespace())
+        self.data_id.matches(key.data_id())
             && self.group.matches(key.group())
-            && self.data_id.matches(key.data_id())
+            && self.namespace.matches(key.namespace())
             && (app.is_empty() || app == entry.app())
             && (kinds.is_empty() || kinds.split(',').any(|it| it == kind_of(entry)))
             && (self.tags.is_empty() || labels(entry.tags()).any(|it| self.tags.contains(it)))
@@ -111,6 +155,20 @@ impl<'a> Wildcards<'a> {
         })
     }
 
+    /// The only text that matches, if there is no wildcard.
+    fn literal(&self) -> Option<&'a str> {
+        if let [whole] = self.0[..] { Some(whole) } else { None }
+    }
+
+    /// What every match begins with.
+    fn prefix(&self) -> &'a str {
+        self.0.first().copied().unwrap_or_default()
+    }
+
+    fn matches_all(&self) -> bool {
+        self.0.iter().all(|it| it.is_empty())
+    }
+
     fn matches(&self, text: &str) -> bool {
         match self.0[..] {
             [] => true,
@@ -118,10 +176,12 @@ impl<'a> Wildcards<'a> {
             [first, ref middle @ .., last] => {
                 let rest = text.strip_prefix(first).and_then(|it| it.strip_suffix(last));
                 let mut middle = middle.iter().filter(|it| !it.is_empty());
+                // `contains` is several times faster than a search for the position.
+                let final_part = middle.next_back();
                 let rest = rest.and_then(|rest| {
                     middle.try_fold(rest, |rest, part| Some(rest.split_once(*part)?.1))
                 });
-                rest.is_some()
+                rest.is_some_and(|rest| final_part.is_none_or(|part| rest.contains(*part)))
             }
         }
     }
@@ -129,7 +189,63 @@ impl<'a> Wildcards<'a> {
 
 #[cfg(test)]
 mod tests {
+    use rollcall_meta_core::config_store::{ConfigAttributes, ConfigKey};
+
     use super::*;
+
+    const GROUP_ENTRIES: usize = 1_000;
+
+    /// Two namespaces, each with two large groups and a small one between them.
+    fn store() -> ConfigStore {
+        let groups = [("A", GROUP_ENTRIES), ("AB", 3), ("B", GROUP_ENTRIES)];
+        let mut entries = Vec::new();
+        for (namespace, (group, count)) in
+            ["dev", "dev2"].iter().flat_map(|it| groups.map(|of| (it, of)))
+        {
+            for number in 0..count {
+                let key = ConfigKey::new(namespace, group, &format!("e{number}")).expect("a key");
+                let entry = ConfigEntry::new(key, "1".into(), ConfigAttributes::default(), 0);
+                entries.push(Arc::new(entry.expect("an entry")));
+            }
+        }
+        entries.into_iter().collect()
+    }
+
+    fn search<'a>([namespace, group, data_id]: [&'a str; 3]) -> ConfigSearch<'a> {
+        let filter = ConfigFilter { namespace, group, data_id, ..ConfigFilter::default() };
+        ConfigSearch::new(ConfigFilter { is_blur: true, ..filter }).expect("short names")
+    }
+
+    #[test]
+    fn the_candidates_and_the_count_agree_with_a_scan_of_all_entries() {
+        let store = store();
+        for namespace in ["dev", "dev2", "de", "dev*"] {
+            for group in ["", "*", "A", "AB", "A*", "C"] {
+                for data_id in ["", "*", "e1", "e1*", "e999", "e5*5", "*7", "a", "f"] {
+                    let search = search([namespace, group, data_id]);
+                    let all = Vec::from_iter(store.iter().filter(|it| search.matches(it)));
+
+                    let found = search.candidates(&store).filter(|it| search.matches(it));
+
+                    assert!(found.eq(all.iter().copied()), "{search:?}");
+                    if let Some(count) = search.known_count(&store) {
+                        assert_eq!([count, search.candidates(&store).count()], [all.len(); 2]);
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_search_by_name_examines_few_entries_and_a_plain_list_none() {
+        let store = store();
+
+        assert!(search(["dev", "", "e500"]).candidates(&store).count() < 5 * SEEK_COST_ENTRIES);
+        assert_eq!(search(["dev", "B", ""]).known_count(&store), Some(GROUP_ENTRIES));
+        assert_eq!(search(["dev", "", "*"]).known_count(&store), Some(2 * GROUP_ENTRIES + 3));
+        let filter = ConfigFilter { namespace: "dev", app: "shop", ..ConfigFilter::default() };
+        assert_eq!(ConfigSearch::new(filter).expect("short names").known_count(&store), None);
+    }
 
     #[test]
     fn a_wildcard_matches_any_text_and_the_rest_must_be_equal() {

@@ -263,7 +263,7 @@ impl ClientConfigs {
         &self,
         caller: &Caller,
         search: &ConfigSearch<'_>,
-        is_selected: impl Fn(&ConfigKey) -> bool,
+        is_selected: Option<&dyn Fn(&ConfigKey) -> bool>,
         page: ServicePage,
     ) -> Result<FoundConfigs, Refusal> {
         let grant = self.config_grant(caller);
@@ -272,9 +272,19 @@ impl ClientConfigs {
         let (guard, store) = (self.guard.borrow().clone(), self.configs());
         let rights = guard.config_rights(&grant);
         let skipped = page.number.saturating_sub(1).saturating_mul(page.size);
-        let (mut count, mut entries, mut slice_bytes) = (0, Vec::new(), 0);
-        for entry in search.candidates(&store) {
-            if rights.may_read(entry.key()) && search.matches(entry) && is_selected(entry.key()) {
+        let reads_all = rights.covers_all(Permission::ReadConfig, search.namespace());
+        let known_count = search.known_count(&store).filter(|_| reads_all && is_selected.is_none());
+        // With a known count, only the entries of the page are examined.
+        let (first, most) =
+            if known_count.is_some() { (skipped, page.size) } else { (0, usize::MAX) };
+        let (mut count, mut entries, mut slice_bytes) = (first, Vec::new(), 0);
+        for entry in search.candidates(&store).skip(first).take(most) {
+            let key = entry.key();
+            // The permission comes first, so that the time of a search reveals nothing about other entries.
+            if (reads_all || rights.may_read(key))
+                && search.matches(entry)
+                && is_selected.is_none_or(|it| it(key))
+            {
                 count += 1;
                 if count > skipped && entries.len() < page.size {
                     entries.push(Arc::clone(entry));
@@ -286,7 +296,7 @@ impl ClientConfigs {
                 rt::yield_now().await;
             }
         }
-        Ok(FoundConfigs { count, entries })
+        Ok(FoundConfigs { count: known_count.unwrap_or(count), entries })
     }
 
     /// Like [`Self::search_configs`], for a page that is sent slowly.
@@ -297,7 +307,7 @@ impl ClientConfigs {
         page: ServicePage,
     ) -> Result<FoundKeys, Refusal> {
         let search = ConfigSearch::new(filter)?;
-        let found = self.search_configs(caller, &search, |_| true, page).await?;
+        let found = self.search_configs(caller, &search, None, page).await?;
         let memory = self.reserve(TransferKind::Response, found.entries.len() * KEY_BYTES).await?;
         let mut keys = Vec::with_capacity(found.entries.len());
         for slice in found.entries.chunks(limits::CONFIG_SEARCH_SLICE_BYTES / KEY_BYTES) {

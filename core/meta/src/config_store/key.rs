@@ -133,6 +133,15 @@ impl ConfigKey {
         &self.data_id
     }
 
+    /// Whether the dataId in lower case contains a text. A search calls this for every entry.
+    pub fn has_in_name(&self, lowercase_part: &str) -> bool {
+        let name = self.data_id();
+        if name.bytes().fold(true, |all, it| all & it.is_ascii() & !it.is_ascii_uppercase()) {
+            return name.contains(lowercase_part);
+        }
+        name.to_lowercase().contains(lowercase_part)
+    }
+
     /// The total length of the parts.
     pub(super) fn bytes(&self) -> usize {
         self.namespace.len() + self.group.len() + self.data_id.len()

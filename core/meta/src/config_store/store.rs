@@ -142,14 +142,6 @@ impl ConfigStore {
         self.entries.ordinary.iter_from(Position::default())
     }
 
-    /// Iterates over the entries whose keys follow this one.
-    pub fn iter_after<'a>(
-        &'a self,
-        key: &ConfigKey,
-    ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> + use<'a> {
-        self.entries.ordinary.iter_from(self.entries.ordinary.seek(|it| it <= key))
-    }
-
     /// Iterates over the entries from this namespace, group and dataId on.
     pub fn iter_from<'a>(
         &'a self,
@@ -203,6 +195,14 @@ impl ConfigStore {
     pub fn count_in(&self, namespace: &str) -> usize {
         let (start, end) = self.range_of(namespace);
         self.entries.ordinary.count_between(start, end)
+    }
+
+    /// The number of entries in a group.
+    pub fn count_in_group(&self, namespace: &str, group: &str) -> usize {
+        let entries = &self.entries.ordinary;
+        let start = entries.seek(|it| (it.namespace(), it.group()) < (namespace, group));
+        let end = entries.seek(|it| (it.namespace(), it.group()) <= (namespace, group));
+        entries.count_between(start, end)
     }
 
     /// Whether a namespace has an entry or a gray version.

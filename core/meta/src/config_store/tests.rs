@@ -178,7 +178,7 @@ fn a_retry_has_no_results_in_advance() {
 }
 
 #[test]
-fn entries_are_listed_by_namespace_and_after_a_key() {
+fn entries_are_listed_by_namespace_and_from_a_name() {
     let keys = (0..3_000).map(|number| {
         let namespace = ["a", "", "z"][number % 3];
         ConfigKey::new(namespace, "group", &format!("{number:04}")).expect("a valid key")
@@ -189,8 +189,8 @@ fn entries_are_listed_by_namespace_and_after_a_key() {
     assert!(store.namespaces().eq(counts));
     assert_eq!((store.count_in(""), store.count_in("b")), (1_000, 0));
     assert!(store.iter_namespace("z").eq(store.iter().skip(2_000)));
-    assert!(store.iter_after(&key("0001")).eq(store.iter().skip(1_001)));
-    assert!(store.iter_after(&key("0002")).eq(store.iter().skip(1_001)));
+    assert!(store.iter_from(["public", "group", "0002"]).eq(store.iter().skip(1_001)));
+    assert_eq!(["group", "other"].map(|it| store.count_in_group("public", it)), [1_000, 0]);
 }
 
 #[test]

@@ -93,8 +93,23 @@ impl<'a> ConfigSearch<'a> {
     pub(super) fn matches(&self, key: &ConfigKey) -> bool {
         (self.namespace.is_empty() || key.namespace() == self.namespace)
             && (self.group.is_empty() || key.group() == self.group)
-            && (self.named.is_empty()
-                || key.data_id().to_lowercase().contains(&self.lowercase_named))
+            && (self.named.is_empty() || key.has_in_name(&self.lowercase_named))
+    }
+
+    /// The ordinary versions that follow the previous page, within the namespace and its group.
+    fn candidates<'s>(
+        &'s self,
+        store: &'s ConfigStore,
+    ) -> impl Iterator<Item = &'s Arc<ConfigEntry>> {
+        let (namespace, group) = (self.namespace, self.group);
+        let after = self.after.as_ref();
+        let position = after.map(|it| [it.namespace(), it.group(), it.data_id()]);
+        let entries = store.iter_from(position.unwrap_or_default().max([namespace, group, ""]));
+        entries.skip_while(move |it| Some(it.key()) == after).take_while(move |it| {
+            let key = it.key();
+            namespace.is_empty()
+                || key.namespace() == namespace && (group.is_empty() || key.group() == group)
+        })
     }
 
     /// The first `limit` matches that the caller may list. A gray version stands for an entry that
@@ -102,12 +117,7 @@ impl<'a> ConfigSearch<'a> {
     pub async fn run(&self, configs: &ScopedConfigs, limit: usize) -> FoundConfigs {
         let node = &*configs.node;
         let store = node.configs().clone();
-        let candidates: Box<dyn Iterator<Item = &Arc<ConfigEntry>>> = match &self.after {
-            Some(after) => Box::new(store.iter_after(after)),
-            None if self.namespace.is_empty() => Box::new(store.iter()),
-            None => Box::new(store.iter_namespace(self.namespace)),
-        };
-        let candidates = store.merge_gray_only(candidates, self.after.as_ref());
+        let candidates = store.merge_gray_only(self.candidates(&store), self.after.as_ref());
         let text = (!self.content.is_empty()).then(|| SoughtText::new(self.content));
         let (mut found, mut pace) =
             (FoundConfigs::default(), SearchPace { node, examined_bytes: 0 });

@@ -161,7 +161,7 @@ fn an_entry_with_only_gray_versions_is_listed_once_in_its_place() {
     let all = store.merge_gray_only(store.iter(), None);
 
     assert!(all.map(|it| it.gray_name()).eq(["", BETA, ""]));
-    assert_eq!(store.merge_gray_only(store.iter_after(&after), Some(&after)).count(), 1);
+    assert_eq!(store.merge_gray_only(store.iter().skip(1), Some(&after)).count(), 1);
 }
 
 #[test]

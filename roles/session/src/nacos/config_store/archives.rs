@@ -54,7 +54,8 @@ impl ConfigStoreHandler {
         let is_selected = |key: &ConfigKey| {
             ids.is_empty() || ids.contains(&entry_id(key)) || ids.contains(&older_entry_id(key))
         };
-        let found = self.configs.search_configs(request.caller, &search, is_selected, ALL).await?;
+        let found =
+            self.configs.search_configs(request.caller, &search, Some(&is_selected), ALL).await?;
         if found.has_several_namespaces() {
             return Err(malformed("parameter ids names entries of several namespaces"));
         }
