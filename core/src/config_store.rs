@@ -25,7 +25,8 @@ use crate::limits;
 pub use ids::{IdSelection, entry_id, older_entry_id};
 pub use listen::{ListenKey, ListenRequest};
 pub use listeners::{
-    ConfigListeners, ListenSelection, ListenSlice, ListenStatus, ListenerId, Notification,
+    ConfigListeners, ListenSelection, ListenSlice, ListenStatus, ListenerId, ListenerQuery,
+    Notification,
 };
 pub use search::{ConfigFilter, ConfigSearch};
 

@@ -16,7 +16,6 @@ use std::sync::Arc;
 
 use rollcall_cluster::slots::Slot;
 use rollcall_cluster::stats::Stats;
-use rollcall_meta_core::config_store::ConfigKey;
 use rollcall_protocol::instance_text::InstanceAddress;
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::listeners::ListenerList;
@@ -26,7 +25,7 @@ use rollcall_protocol::model::version::DatumVersion;
 use serde::{Deserialize, Serialize};
 
 use crate::access::cut_offs::{ClientAccess, KeyPlan};
-use crate::config_store::{ListenSelection, ListenSlice, ListenerId};
+use crate::config_store::{ListenSelection, ListenSlice, ListenerId, ListenerQuery};
 
 pub(crate) use page_builder::{PageBuilder, RowSize};
 use topic::TopicKey;
@@ -128,9 +127,8 @@ pub enum Query {
     },
     /// A page of sorted service names. Returns [`QueryResult::Names`].
     Names(Arc<names::NameQuery>),
-    /// The clients that listen to a config entry, after skipping this many. Returns
-    /// [`QueryResult::Listeners`].
-    Listeners(Arc<ConfigKey>, usize),
+    /// The clients that listen to a config entry. Returns [`QueryResult::Listeners`].
+    Listeners(Arc<ListenerQuery>),
     /// Like [`Query::Datums`], without those that exist only because they were read.
     Services {
         /// The start of the page.

@@ -47,6 +47,30 @@ pub enum ListenerId {
     Poll(u64),
 }
 
+/// Selects the first listeners by state and address, from a slice of those of an entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListenerQuery {
+    pub key: ConfigKey,
+    /// The number of listeners before the slice.
+    pub skipped: usize,
+    /// The size of the slice.
+    pub examined: usize,
+    /// The last listener of the previous page.
+    pub after: Option<(ListenerState, SocketAddr)>,
+}
+
+impl ListenerQuery {
+    /// Selects as many listeners as a page holds, without examining the others.
+    pub fn sample(key: &ConfigKey) -> Self {
+        Self {
+            key: key.clone(),
+            skipped: 0,
+            examined: limits::CONSOLE_REGISTRATIONS_MAX,
+            after: None,
+        }
+    }
+}
+
 /// A message that an entry has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification {
@@ -241,27 +265,34 @@ impl ConfigListeners {
         (rows, None)
     }
 
-    /// A slice of the listeners of an entry, after the first `skipped`. `describe` adds what is
+    /// The number of an entry's listeners, and the rows that a query selects. `describe` adds what is
     /// known about a gRPC connection.
     pub fn list(
         &self,
-        key: &ConfigKey,
-        skipped: usize,
+        query: &ListenerQuery,
         describe: impl Fn(ConnectId, &mut ListenerRow),
     ) -> ListenerList {
-        let Some(topic) = self.topics.get(key) else {
+        let Some(topic) = self.topics.get(&query.key) else {
             return ListenerList::default();
         };
-        let slice = topic.listeners.iter().skip(skipped).take(limits::CONSOLE_REGISTRATIONS_MAX);
-        let rows = slice.filter_map(|&(id, spelling)| {
-            let key = ListenKey { key: key.clone(), spelling };
+        let mut key = ListenKey { key: query.key.clone(), spelling: Spelling::AsStored };
+        let slice = topic.listeners.iter().skip(query.skipped).take(query.examined);
+        let mut found = Vec::from_iter(slice.filter_map(|&(id, spelling)| {
+            key.spelling = spelling;
             let listener = self.listeners.get(&id)?;
-            let peer = listener.peer;
+            let address = SocketAddr::new(listener.peer.ip().to_canonical(), listener.peer.port());
+            let position = (listener.state(&key)?, address);
+            (Some(position) > query.after).then_some((position, id, listener))
+        }));
+        found.sort_by_key(|(position, ..)| *position);
+        // One more than a page shows that another follows.
+        found.truncate(limits::CONSOLE_REGISTRATIONS_MAX + 1);
+        let rows = found.into_iter().map(|((state, address), id, listener)| {
             let version = listener.client.choose(&topic.versions);
             let mut row = ListenerRow {
-                address: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
+                address,
                 is_long_poll: matches!(id, ListenerId::Poll(_)),
-                state: listener.state(&key)?,
+                state,
                 app: Name::new(),
                 client: Name::new(),
                 node: Name::new(),
@@ -272,10 +303,11 @@ impl ConfigListeners {
             if let ListenerId::Stream(id) = id {
                 describe(id, &mut row);
             }
-            Some(row)
+            row
         });
         // The counts of all slices are added up.
-        let gray = if skipped == 0 { self.count_gray(topic) } else { GrayListeners::default() };
+        let gray =
+            if query.skipped == 0 { self.count_gray(topic) } else { GrayListeners::default() };
         ListenerList { count: topic.listeners.len(), listeners: rows.collect(), gray }
     }
 

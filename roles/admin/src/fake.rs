@@ -15,7 +15,7 @@ use rollcall_cluster::history::{Cause, Change, HistoryEntry};
 use rollcall_cluster::link::{Advertised, Roles};
 use rollcall_cluster::slots::{NodeState, Slot, SlotRow, SlotTable};
 use rollcall_cluster::stats::Stats;
-use rollcall_core::limits;
+use rollcall_core::config_store::ListenerQuery;
 use rollcall_core::query::centers::CenterReport;
 use rollcall_core::query::topic::{Projection, TopicKey};
 use rollcall_core::query::{
@@ -332,7 +332,7 @@ impl FakeNode {
             Query::LackingSlots => QueryResult::LackingSlots(Some(Default::default())),
             Query::Failovers(..) => QueryResult::Failovers(ResultPage::last(Vec::new())),
             Query::Listens(..) => QueryResult::Listens(Default::default()),
-            Query::Listeners(_, skipped) => QueryResult::Listeners(core.listeners_from(skipped)),
+            Query::Listeners(query) => QueryResult::Listeners(core.listener_slice(&query)),
             Query::Listed { data_info_id, .. } => listed(core, &data_info_id),
             Query::Publishers { selection: services, after }
             | Query::StoredPublishers { selection: services, after } => {
@@ -426,8 +426,9 @@ impl FakeCore {
         }
     }
 
-    fn listeners_from(&self, skipped: usize) -> ListenerList {
-        let slice = self.listeners.iter().skip(skipped).take(limits::CONSOLE_REGISTRATIONS_MAX);
+    fn listener_slice(&self, query: &ListenerQuery) -> ListenerList {
+        let slice = self.listeners.iter().skip(query.skipped).take(query.examined);
+        let slice = slice.filter(|it| Some((it.state, it.address)) > query.after);
         ListenerList {
             count: self.listeners.len(),
             listeners: slice.cloned().collect(),

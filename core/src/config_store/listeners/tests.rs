@@ -383,10 +383,17 @@ fn the_listeners_of_an_entry_are_listed_in_slices() {
     }
     let key = key_of(&name("a", "")).expect("a valid name");
 
-    for (skipped, rows) in [(0, 200), (200, 30), (usize::MAX, 0)] {
-        let slice = world.table.list(&key, skipped, |_, _| {});
+    let sample = ListenerQuery::sample(&key);
+    for (skipped, examined, rows) in
+        [(0, 200, 200), (0, 999, 201), (200, 200, 30), (usize::MAX, 1, 0)]
+    {
+        let query = ListenerQuery { skipped, examined, ..sample.clone() };
+        let slice = world.table.list(&query, |_, _| {});
         assert_eq!((slice.count, slice.listeners.len()), (230, rows));
     }
+    let last = world.table.list(&sample, |_, _| {}).listeners.pop().expect("a row");
+    let query = ListenerQuery { after: Some((last.state, last.address)), ..sample };
+    assert_eq!(world.table.list(&query, |_, _| {}).listeners, []);
 }
 
 #[test]
@@ -427,7 +434,7 @@ fn only_the_listeners_whose_version_differs_are_notified_of_a_gray_release() {
 
         let sent: Vec<_> = world.deliver().into_iter().map(|(id, _)| id).collect();
         assert_eq!(sent, [ListenerId::Poll(notified)]);
-        let list = world.table.list(&key, 0, |_, _| {});
+        let list = world.table.list(&ListenerQuery::sample(&key), |_, _| {});
         assert_eq!(list.listeners.iter().filter(|it| it.gray == BETA).count(), of_beta);
         assert_eq!(
             (list.gray.counts.values().sum::<usize>(), list.gray.beta_addresses.len()),

@@ -12,7 +12,9 @@ use futures_channel::oneshot;
 use rollcall_base::messages::control::FindNeverStored;
 use rollcall_cluster::stats::Stats;
 use rollcall_core::access::Caller;
-use rollcall_core::config_store::{ConfigListeners, ListenKey, ListenRequest, ListenerId};
+use rollcall_core::config_store::{
+    ConfigListeners, ListenKey, ListenRequest, ListenerId, ListenerQuery,
+};
 use rollcall_core::sdk_answers;
 use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::rt;
@@ -94,8 +96,8 @@ impl ListenerDriver {
     }
 
     /// A slice of this core's listeners of an entry, after the first `skipped`.
-    pub(crate) fn list(&self, key: &ConfigKey, skipped: usize) -> ListenerList {
-        self.table.borrow().list(key, skipped, |id, row| {
+    pub(crate) fn list(&self, query: &ListenerQuery) -> ListenerList {
+        self.table.borrow().list(query, |id, row| {
             if let Some(connection) = self.gateway.grpc_client(id) {
                 row.client =
                     connection.client_info.borrow().client_version.clone().unwrap_or_default();

@@ -38,8 +38,8 @@ impl CoreIo {
             return QueryResult::Listens(table.statuses(selection, *after));
         }
         let (frontends, handler) = (&mut self.frontends, &mut self.handler);
-        if let Query::Listeners(key, skipped) = query {
-            return QueryResult::Listeners(frontends.apis.listeners.list(key, *skipped));
+        if let Query::Listeners(query) = query {
+            return QueryResult::Listeners(frontends.apis.listeners.list(query));
         }
         if let Query::Busiest { name_filter } = query {
             let now = handler.engine.now().monotonic;

@@ -105,7 +105,7 @@ fn each_step_from_a_draft_to_all_clients_notifies_only_those_that_it_adds() {
     let approval = DraftChange::Approve { review: verdict, replaced, rule, at_ms: 2 };
     world.assert_effect(review("ann", approval), &band(0, 10), &band(0, 10));
     world.assert_effect(change(GrayChange::Raise(percent(50))), &band(10, 50), &band(0, 50));
-    let counted = world.table.list(&key(), 0, |_, _| {}).gray;
+    let counted = world.table.list(&ListenerQuery::sample(&key()), |_, _| {}).gray;
     assert_eq!(Vec::from_iter(counted.counts), [(PERCENTAGE.into(), band(0, 50).len())]);
     assert!(counted.beta_addresses.is_empty());
 

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rollcall_base::admin_api::config_store::ClusterListeners;
+use rollcall_core::config_store::ListenerQuery;
 use rollcall_core::limits;
 use rollcall_core::query::{Query, QueryResult};
 use rollcall_meta_core::config_store::ConfigKey;
@@ -86,12 +87,12 @@ pub(super) async fn local_listeners(
 ) -> Result<ListenerList, QueryError> {
     let mut list = ListenerList::default();
     for core in cores(node) {
-        list.merge(read_slice(node, core, key, 0).await?);
+        list.merge(read_slice(node, core, ListenerQuery::sample(key)).await?);
     }
     Ok(list)
 }
 
-/// The number of this node's listeners that follow a position, and the first of them.
+/// The first of this node's listeners that follow a position. The count exceeds their number if more follow.
 pub(super) async fn local_page(
     node: &dyn AdminNode,
     key: &ConfigKey,
@@ -101,10 +102,11 @@ pub(super) async fn local_page(
     for core in cores(node) {
         let mut next = Some(0);
         while let Some(skipped) = next {
-            let slice = read_slice(node, core, key, skipped).await?;
-            let end = skipped + limits::CONSOLE_REGISTRATIONS_MAX;
-            next = (end < slice.count).then_some(end);
-            list.merge(following(slice, after));
+            let examined = limits::QUERY_SCAN_ENTRIES_MAX;
+            let query = ListenerQuery { key: key.clone(), skipped, examined, after };
+            let slice = read_slice(node, core, query).await?;
+            next = Some(skipped + examined).filter(|end| *end < slice.count);
+            list.merge(ListenerList { count: slice.listeners.len(), ..slice });
         }
     }
     Ok(list)
@@ -113,10 +115,9 @@ pub(super) async fn local_page(
 async fn read_slice(
     node: &dyn AdminNode,
     core: CoreId,
-    key: &ConfigKey,
-    skipped: usize,
+    query: ListenerQuery,
 ) -> Result<ListenerList, QueryError> {
-    match node.query_core(core, Query::Listeners(Arc::new(key.clone()), skipped)).await? {
+    match node.query_core(core, Query::Listeners(Arc::new(query))).await? {
         QueryResult::Listeners(slice) => Ok(slice),
         other => Err(unexpected_answer(core, &other)),
     }
