@@ -36,6 +36,10 @@ pub const IMPORT_HEALTH_DELAY: Duration = Duration::from_secs(5);
 pub const IMPORT_LOST_INSTANCES_MAX: usize = 10_000;
 /// Maximum number of marks in one page of the ledger of a sync. The config history keeps each version of a page.
 pub const SYNC_PAGE_MARKS_MAX: usize = 256;
+/// Maximum number of changed entries that a following sync reads one by one. For more, it lists their namespace.
+pub const SYNC_REREAD_ENTRIES_MAX: usize = 32;
+/// The number of recent versions that it requests first, before it tries a full page of the history.
+pub const SYNC_RECENT_VERSIONS: usize = 8;
 /// Maximum number of entries that a sync deletes from one namespace without a confirmation.
 pub const SYNC_DELETES_MAX: usize = 10;
 /// The syncs that follow a source count their deletions of this period together.

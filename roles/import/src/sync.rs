@@ -1,6 +1,7 @@
 //! `rollcall config sync` and `rollcall config import --prune`: make namespaces equal to those of another cluster or of a folder.
 //!
 //! Both work in rounds. A round compares listings without content, and reads only the entries that it writes.
+//! Between two comparisons of everything, a follower updates its listings from the histories of both sides.
 
 mod annotations;
 mod changes;
@@ -30,10 +31,11 @@ use rollcall_core::limits;
 use crate::stop::StopRequest;
 use crate::{Fallible, ImportError, StatusError};
 use job::SyncJob;
+use listing::LatestChange;
 use namespace::NamespaceSync;
 use report::SyncReport;
 use source::SyncSource;
-use store::{LatestChange, StoreClient, StoreSide};
+use store::{StoreClient, StoreSide};
 
 pub use job::{BulkDeletes, ConflictPolicy, SyncOptions};
 pub use listing::LEDGER_GROUP;
@@ -85,7 +87,7 @@ impl ConfigSync {
     /// Runs one round. The error lists the entries that still differ.
     pub fn run_once(mut self) -> Result<(), ImportError> {
         let mut outcome = SyncReport::default();
-        let result = self.round(|_| true, &mut outcome);
+        let result = self.round(None, &mut outcome);
         outcome.changes(self.job.options.dry_run, usize::MAX).print()?;
         outcome.warnings.iter().for_each(|it| warn(it));
         if result.is_ok() {
@@ -130,7 +132,7 @@ impl ConfigSync {
         Ok(())
     }
 
-    /// Runs a round for the namespaces that need one, and returns whether all did. `last` has the change up to which nothing is left to do,
+    /// Runs a round for the namespaces that need one, and returns whether it has compared everything. `last` has the change up to which nothing is left to do,
     /// and the time of the last round for all.
     fn round_if_due(
         &mut self,
@@ -144,9 +146,10 @@ impl ConfigSync {
             Some(((change, _), source)) => source.changed_namespaces(change)?,
             None => None,
         };
-        let is_due = |id: &str| changed.as_ref().is_none_or(|it| it.contains(id));
-        let is_for_all = self.namespaces.iter().all(|it| is_due(it.id()));
-        self.round(is_due, outcome)?;
+        self.round(changed.as_ref(), outcome)?;
+        let is_for_all = changed.is_none_or(|changed| {
+            self.namespaces.iter().all(|it| changed.contains(it.id()) && it.was_whole)
+        });
         let at = previous.filter(|_| !is_for_all).map_or_else(Instant::now, |(_, at)| at);
         *last = latest.filter(|_| !outcome.has_deferred).map(|it| (it, at));
         Ok(is_for_all)
@@ -165,13 +168,15 @@ impl ConfigSync {
         Ok(())
     }
 
-    fn round(&mut self, is_due: impl Fn(&str) -> bool, outcome: &mut SyncReport) -> Fallible {
+    /// Compares everything, or else what is new in the `changed` namespaces.
+    fn round(&mut self, changed: Option<&BTreeSet<String>>, outcome: &mut SyncReport) -> Fallible {
         if !self.are_sides_distinct {
             self.check_sides_distinct()?;
         }
         let (mut refusals, count) = (Vec::new(), self.namespaces.len());
-        for namespace in self.namespaces.iter_mut().filter(|it| is_due(it.id())) {
-            match namespace.round(&self.job, outcome) {
+        let is_due = |it: &NamespaceSync| changed.is_none_or(|changed| it.is_due(changed));
+        for namespace in self.namespaces.iter_mut().filter(|it| is_due(it)) {
+            match namespace.round(&self.job, changed.is_none(), outcome) {
                 Ok(()) => {}
                 Err(error) if error.is_transient() || count == 1 => return Err(error),
                 // One namespace must not hold up the others.

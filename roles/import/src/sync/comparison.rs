@@ -18,12 +18,15 @@ use super::writer::TargetWriter;
 use crate::job::in_parallel;
 use crate::{Fallible, StatusError};
 
+/// From this number of copies on, their exact number does not decide whether deletions are a bulk delete.
+/// Only then may a round leave some uncounted.
+pub(super) const MANY_COPIES: usize = 2 * limits::SYNC_DELETES_MAX;
+
 #[derive(Default)]
 pub(super) struct NamespaceComparison {
     pub(super) id: String,
     pub(super) source: NamespaceListing,
     pub(super) target: NamespaceListing,
-    marks: BTreeMap<ConfigKey, SyncMark>,
     ledger: SyncLedger<SyncMark>,
     /// Empty for a folder.
     pub(super) deletions: SyncDeletions,
@@ -31,6 +34,8 @@ pub(super) struct NamespaceComparison {
     synced: BTreeSet<ConfigKey>,
     /// Whether a comparison has been completed and stored.
     has_started: bool,
+    /// The entries that this round compares. `None` stands for all.
+    pub(super) changed: Option<BTreeSet<ConfigKey>>,
 }
 
 impl NamespaceComparison {
@@ -42,25 +47,48 @@ impl NamespaceComparison {
         ComparedEntry {
             source: self.source.entries.get(key),
             target: self.target.entries.get(key),
-            mark: self.marks.get(key).copied(),
+            mark: self.ledger.get(key),
         }
     }
 
-    /// The entries of either side and of the ledger, apart from those that cannot be compared.
+    /// This round's entries of either side and of the ledger, apart from those that cannot be compared.
     pub(super) fn keys(&self, job: &SyncJob) -> BTreeSet<&ConfigKey> {
-        let all = self.source.entries.keys().chain(self.target.entries.keys());
+        let listed = self.source.entries.keys().chain(self.target.entries.keys());
+        let all: Box<dyn Iterator<Item = &ConfigKey>> = match &self.changed {
+            Some(changed) => Box::new(changed.iter()),
+            None => Box::new(listed.chain(self.ledger.keys())),
+        };
         let is_readable = |key: &&ConfigKey| {
             !self.source.unreadable.contains(*key) && !self.target.unreadable.contains(*key)
         };
         let is_foreign = |key: &ConfigKey| {
             self.synced.contains(key)
                 && !self.source.entries.contains_key(key)
-                && !self.marks.contains_key(key)
+                && self.ledger.get(key).is_none()
         };
-        all.chain(self.marks.keys())
-            .filter(|it| job.source.covers(it) && !is_foreign(it))
-            .filter(is_readable)
-            .collect()
+        all.filter(|it| job.source.covers(it) && !is_foreign(it)).filter(is_readable).collect()
+    }
+
+    /// Refreshes both sides. With `pending`, the round may compare only those entries and the changed ones.
+    pub(super) fn start_round(
+        &mut self,
+        job: &SyncJob,
+        sent: &mut BTreeMap<ConfigKey, SentChange>,
+        pending: Option<BTreeSet<ConfigKey>>,
+    ) -> Fallible {
+        self.changed = pending.filter(|_| self.has_many_copies());
+        self.refresh(job, sent)?;
+        if self.changed.is_none() || self.has_many_copies() {
+            return Ok(());
+        }
+        self.start_round(job, sent, None)
+    }
+
+    fn has_many_copies(&self) -> bool {
+        let is_copy = |key: &&ConfigKey| {
+            self.target.entries.contains_key(*key) && !self.source.unreadable.contains(*key)
+        };
+        self.ledger.keys().filter(is_copy).nth(MANY_COPIES - 1).is_some()
     }
 
     /// Lists the target and then the source, so that no copy is newer than its listed original.
@@ -118,10 +146,14 @@ impl NamespaceComparison {
     ) -> Fallible {
         let mut attempts = 1;
         loop {
-            self.target = job.target.list(&self.id)?;
-            self.load_ledger(job)?;
+            if !self.read_changes(job, lists_source)? {
+                self.target = job.target.list(&self.id)?;
+                self.load_ledger(job)?;
+                if lists_source {
+                    self.source = job.source.list(&self.id)?;
+                }
+            }
             if lists_source {
-                self.source = job.source.list(&self.id)?;
                 self.forget_deletions();
             }
             self.update_marks(job, sent);
@@ -132,7 +164,9 @@ impl NamespaceComparison {
                 Ok(()) => break,
                 Err(error) if error.is_transient() => return Err(error),
                 // Another sync may have saved the page first.
-                Err(_) if attempts < limits::CONFIG_IMPORT_ATTEMPTS_MAX => attempts += 1,
+                Err(_) if attempts < limits::CONFIG_IMPORT_ATTEMPTS_MAX => {
+                    (attempts, self.changed) = (attempts + 1, None);
+                }
                 Err(error) => {
                     let place = format!("{}/{LEDGER_GROUP}", self.id);
                     let why = format!("cannot record the copies in the group {place}: {error}");
@@ -142,6 +176,22 @@ impl NamespaceComparison {
         }
         sent.clear();
         Ok(())
+    }
+
+    /// Updates the listings from the histories, and returns whether that was possible. If not, the round covers all entries.
+    fn read_changes(&mut self, job: &SyncJob, reads_source: bool) -> Fallible<bool> {
+        let (Some(mut changed), Some(source)) = (self.changed.take(), job.source.cluster()) else {
+            return Ok(false);
+        };
+        if !job.target.catch_up(&self.id, &mut self.target, &mut changed)? {
+            return Ok(false);
+        }
+        self.load_ledger(job)?;
+        if reads_source && !source.catch_up(&self.id, &mut self.source, &mut changed)? {
+            return Ok(false);
+        }
+        self.changed = Some(changed);
+        Ok(true)
     }
 
     /// The deletion of an entry that is back in the source is needed until that entry is copied.
@@ -154,7 +204,8 @@ impl NamespaceComparison {
     }
 
     fn update_marks(&mut self, job: &SyncJob, sent: &BTreeMap<ConfigKey, SentChange>) {
-        let inherits = job.source.is_folder() && !self.marks.keys().any(|it| job.source.covers(it));
+        let inherits =
+            job.source.is_folder() && !self.ledger.keys().any(|it| job.source.covers(it));
         let changes = self.keys(job).into_iter().filter_map(|key| {
             let entry = self.entry(key);
             let mark = entry.next_mark(sent.get(key).copied());
@@ -168,7 +219,7 @@ impl NamespaceComparison {
             if mark.is_some() {
                 self.deletions.remove(&key);
             }
-            self.set_mark(key, mark);
+            self.ledger.set(&key, mark);
         }
     }
 
@@ -189,21 +240,13 @@ impl NamespaceComparison {
         });
         for (key, result) in results {
             match result {
-                Ok(Some(mark)) => self.set_mark(key.clone(), Some(mark)),
+                Ok(Some(mark)) => self.ledger.set(key, Some(mark)),
                 Err(error) if error.is_transient() => return Err(error),
                 // Without the mark, the entry stays as it is.
                 Ok(None) | Err(_) => {}
             }
         }
         Ok(())
-    }
-
-    fn set_mark(&mut self, key: ConfigKey, mark: Option<SyncMark>) {
-        self.ledger.set(&key, mark);
-        match mark {
-            Some(mark) => self.marks.insert(key, mark),
-            None => self.marks.remove(&key),
-        };
     }
 
     fn check_permissions(&self, job: &SyncJob) -> Fallible {
@@ -218,15 +261,13 @@ impl NamespaceComparison {
 
     fn load_ledger(&mut self, job: &SyncJob) -> Fallible {
         load_pages(job, &self.id, &self.target, job.source.ledger_prefix(), &mut self.ledger)?;
-        self.marks = self.ledger.marks();
         if job.source.is_folder() {
             let mut other = SyncLedger::<SyncMark>::default();
             load_pages(job, &self.id, &self.target, CLUSTER_LEDGER_PREFIX, &mut other)?;
-            self.synced = other.marks().into_keys().collect();
+            self.synced = other.keys().cloned().collect();
         } else {
             let deleted = &mut self.deletions.ledger;
             load_pages(job, &self.id, &self.target, DELETION_LEDGER_PREFIX, deleted)?;
-            self.deletions.on_loaded();
         }
         Ok(())
     }
@@ -267,8 +308,8 @@ fn load_pages(
     let stored = BTreeMap::from_iter(stored);
     ledger.retain_stored(&stored);
     for number in stored.into_keys() {
-        let key = page_key(prefix, namespace, number)?;
         if !ledger.has_page(number)
+            && let key = page_key(prefix, namespace, number)?
             && let Some(entry) = job.target.find(&key)?
         {
             let [md5, content] = [entry.md5, entry.content].map(Option::unwrap_or_default);

@@ -3,7 +3,6 @@
 //! A sync stores each one before it deletes the entry. Every sync of that namespace can then tell it from a deletion
 //! by an operator, and all followers count the same deletions toward a bulk delete.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rollcall_core::limits;
@@ -38,39 +37,34 @@ impl DeletionMark {
 #[derive(Default)]
 pub(super) struct SyncDeletions {
     pub(super) ledger: SyncLedger<DeletionMark>,
-    marks: BTreeMap<ConfigKey, DeletionMark>,
 }
 
 impl SyncDeletions {
-    /// Reads the pages that were loaded into `ledger`.
-    pub(super) fn on_loaded(&mut self) {
-        self.marks = self.ledger.marks();
-    }
-
     pub(super) fn find(&self, key: &ConfigKey) -> Option<DeletionMark> {
-        self.marks.get(key).copied()
+        self.ledger.get(key)
     }
 
     pub(super) fn add(&mut self, key: &ConfigKey, mark: DeletionMark) {
         self.ledger.set(key, Some(mark));
-        self.marks.insert(key.clone(), mark);
     }
 
     pub(super) fn remove(&mut self, key: &ConfigKey) {
-        if self.marks.remove(key).is_some() {
-            self.ledger.set(key, None);
-        }
+        self.ledger.set(key, None);
+    }
+
+    fn marks(&self) -> impl Iterator<Item = (&ConfigKey, DeletionMark)> {
+        self.ledger.keys().filter_map(|key| Some((key, self.find(key)?)))
     }
 
     /// The entries whose deletions are no longer recent.
     pub(super) fn expired(&self, now_ms: u64) -> Vec<ConfigKey> {
-        let expired = self.marks.iter().filter(|(_, it)| !it.is_recent(now_ms));
+        let expired = self.marks().filter(|(_, it)| !it.is_recent(now_ms));
         expired.map(|(key, _)| key.clone()).collect()
     }
 
     /// The number of recent deletions by followers, apart from those of the `pending` entries.
     pub(super) fn count_recent(&self, now_ms: u64, pending: &[ConfigKey]) -> usize {
-        let recent = self.marks.iter().filter(|(_, it)| it.is_by_follower && it.is_recent(now_ms));
+        let recent = self.marks().filter(|(_, it)| it.is_by_follower && it.is_recent(now_ms));
         recent.filter(|(key, _)| !pending.contains(key)).count()
     }
 }

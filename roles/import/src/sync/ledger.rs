@@ -4,6 +4,7 @@
 //! the namespace, and can write the ledger conditionally. The marks are divided into pages, so that a change rewrites only a few.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::ConfigKey;
@@ -29,8 +30,15 @@ pub(super) struct LedgerPage<M> {
     is_changed: bool,
 }
 
-/// The pages, by their numbers.
-pub(super) struct SyncLedger<M>(BTreeMap<u64, LedgerPage<M>>);
+/// The marks of one namespace.
+pub(super) struct SyncLedger<M> {
+    /// By their numbers.
+    pages: BTreeMap<u64, LedgerPage<M>>,
+    /// The pages that have a mark for each entry. Two syncs at once may have put it on two.
+    places: BTreeMap<ConfigKey, Vec<u64>>,
+    /// No page with a lower number has room.
+    full_below: u64,
+}
 
 /// What a ledger stores for each entry.
 pub(super) trait LedgerMark: Copy + Serialize + DeserializeOwned {}
@@ -39,7 +47,7 @@ impl LedgerMark for SyncMark {}
 
 impl<M> Default for SyncLedger<M> {
     fn default() -> Self {
-        Self(BTreeMap::new())
+        Self { pages: BTreeMap::new(), places: BTreeMap::new(), full_below: 0 }
     }
 }
 
@@ -67,44 +75,73 @@ impl<M: LedgerMark> LedgerPage<M> {
 impl<M: LedgerMark> SyncLedger<M> {
     /// Keeps only the pages that are as stored. `stored` has the MD5 of each page in the target.
     pub(super) fn retain_stored(&mut self, stored: &BTreeMap<u64, &str>) {
-        self.0.retain(|number, it| {
-            !it.is_changed && it.md5.as_deref() == stored.get(number).copied()
-        });
+        let is_outdated = |number: &u64, page: &mut LedgerPage<M>| {
+            page.is_changed || page.md5.as_deref() != stored.get(number).copied()
+        };
+        for (number, page) in self.pages.extract_if(.., is_outdated) {
+            self.full_below = self.full_below.min(number);
+            for key in page.marks.into_keys() {
+                if let Entry::Occupied(mut places) = self.places.entry(key) {
+                    places.get_mut().retain(|it| *it != number);
+                    if places.get().is_empty() {
+                        places.remove();
+                    }
+                }
+            }
+        }
     }
 
     pub(super) fn has_page(&self, number: u64) -> bool {
-        self.0.contains_key(&number)
+        self.pages.contains_key(&number)
     }
 
+    /// Adds a page that the ledger lacks.
     pub(super) fn add_page(&mut self, number: u64, page: LedgerPage<M>) {
-        self.0.insert(number, page);
+        for key in page.marks.keys() {
+            self.places.entry(key.clone()).or_default().push(number);
+        }
+        self.pages.insert(number, page);
     }
 
     pub(super) fn changed_pages(&mut self) -> impl Iterator<Item = (u64, &mut LedgerPage<M>)> {
-        self.0.iter_mut().filter(|(_, it)| it.is_changed).map(|(number, it)| (*number, it))
+        self.pages.iter_mut().filter(|(_, it)| it.is_changed).map(|(number, it)| (*number, it))
     }
 
-    pub(super) fn marks(&self) -> BTreeMap<ConfigKey, M> {
-        self.0.values().flat_map(|it| &it.marks).map(|(key, mark)| (key.clone(), *mark)).collect()
+    /// The entries that have a mark.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &ConfigKey> {
+        self.places.keys()
     }
 
-    /// Sets or removes a mark. Two syncs at once may have put it on two pages.
+    /// Of several marks for an entry, that on the last page counts.
+    pub(super) fn get(&self, key: &ConfigKey) -> Option<M> {
+        self.pages.get(self.places.get(key)?.iter().max()?)?.marks.get(key).copied()
+    }
+
+    /// Sets or removes a mark.
     pub(super) fn set(&mut self, key: &ConfigKey, mark: Option<M>) {
-        let mut former = None;
-        for (number, page) in &mut self.0 {
-            if page.marks.remove(key).is_some() {
-                (page.is_changed, former) = (true, Some(*number));
+        let former = self.places.remove(key).unwrap_or_default();
+        for number in &former {
+            if let Some(page) = self.pages.get_mut(number) {
+                page.marks.remove(key);
+                page.is_changed = true;
             }
+            self.full_below = self.full_below.min(*number);
         }
         let Some(mark) = mark else { return };
-        let has_room = |number: &u64| {
-            self.0.get(number).is_none_or(|it| it.marks.len() < limits::SYNC_PAGE_MARKS_MAX)
-        };
-        let number = former.or_else(|| (0..).find(has_room)).unwrap_or_default();
+        let number = former.into_iter().max().unwrap_or_else(|| self.first_with_room());
         let empty = || LedgerPage { md5: None, marks: BTreeMap::new(), is_changed: false };
-        let page = self.0.entry(number).or_insert_with(empty);
+        let page = self.pages.entry(number).or_insert_with(empty);
         page.marks.insert(key.clone(), mark);
         page.is_changed = true;
+        self.places.insert(key.clone(), vec![number]);
+    }
+
+    fn first_with_room(&mut self) -> u64 {
+        let is_full = |page: &LedgerPage<M>| page.marks.len() >= limits::SYNC_PAGE_MARKS_MAX;
+        while self.pages.get(&self.full_below).is_some_and(is_full) {
+            self.full_below += 1;
+        }
+        self.full_below
     }
 }
 
@@ -155,6 +192,23 @@ mod tests {
 
         assert!(ledger.has_page(0) && !ledger.has_page(1));
         ledger.retain_stored(&BTreeMap::new());
-        assert!(ledger.marks().is_empty());
+        assert_eq!(ledger.keys().count(), 0);
+    }
+
+    #[test]
+    fn a_mark_on_two_pages_ends_on_one_and_freed_room_is_used_again() {
+        let (mut ledger, mark) = (SyncLedger::default(), SyncMark { source_ms: 1, target: 2 });
+        let next = limits::SYNC_PAGE_MARKS_MAX;
+        (0..=next).for_each(|it| ledger.set(&key(it), Some(mark)));
+        save(&mut ledger);
+        let page = LedgerPage::parse("dev", String::new(), r#"{"G/e0":{"s":1,"t":3}}"#);
+        ledger.add_page(2, page.expect("a valid page"));
+        assert_eq!(ledger.get(&key(0)), Some(SyncMark { target: 3, ..mark }));
+
+        ledger.set(&key(0), Some(mark));
+        assert_eq!((save(&mut ledger), ledger.get(&key(0))), (vec![0, 2], Some(mark)));
+        ledger.set(&key(next + 1), Some(mark));
+
+        assert_eq!(save(&mut ledger), [0]);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rollcall_base::admin_api::config_store::EntryDescription;
+use rollcall_base::admin_api::config_store::{EntryDescription, VersionRow};
 use rollcall_core::migration::ledger::fingerprint;
 use rollcall_meta_core::config_store::ConfigKey;
 
@@ -20,6 +20,13 @@ pub(super) struct EntryState {
     pub(super) modified_ms: u64,
 }
 
+/// Identifies the last change of any entry that the key may read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct LatestChange {
+    pub(super) version: u64,
+    pub(super) time_ms: u64,
+}
+
 #[derive(Default)]
 pub(super) struct NamespaceListing {
     pub(super) entries: BTreeMap<ConfigKey, EntryState>,
@@ -27,6 +34,8 @@ pub(super) struct NamespaceListing {
     pub(super) unreadable: BTreeSet<ConfigKey>,
     /// The MD5 of each entry in [`LEDGER_GROUP`].
     pub(super) ledger_pages: BTreeMap<ConfigKey, String>,
+    /// The listing has all changes up to this one.
+    pub(super) latest: Option<LatestChange>,
 }
 
 /// Whether a client may have encrypted an entry. Listings lack the data key that it then has.
@@ -56,7 +65,19 @@ impl EntryState {
     }
 }
 
+impl LatestChange {
+    pub(super) fn of(row: &VersionRow) -> Self {
+        Self { version: row.change.version, time_ms: row.change.time_ms }
+    }
+}
+
 impl NamespaceListing {
+    pub(super) fn remove(&mut self, key: &ConfigKey) {
+        self.entries.remove(key);
+        self.unreadable.remove(key);
+        self.ledger_pages.remove(key);
+    }
+
     /// Adds a row. A gray version is left out, because its rule selects the clients of its own site.
     pub(super) fn add(&mut self, key: ConfigKey, row: &EntryDescription) {
         match &row.md5 {

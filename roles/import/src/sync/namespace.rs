@@ -8,7 +8,7 @@ use rollcall_meta_core::config_store::ConfigKey;
 use rollcall_meta_core::namespaces;
 
 use super::changes::TargetChanges;
-use super::comparison::NamespaceComparison;
+use super::comparison::{MANY_COPIES, NamespaceComparison};
 use super::guard::{DeleteGuard, DeleteVerdict, PendingDeletes};
 use super::job::{BulkDeletes, SyncJob};
 use super::plan::{SentChange, SyncStep, TargetChange};
@@ -17,14 +17,21 @@ use super::review::{ChangeReview, add_conflict};
 use super::writer::TargetWriter;
 use crate::Fallible;
 
+#[derive(Default)]
 pub(super) struct NamespaceSync {
     sides: NamespaceComparison,
     sent: BTreeMap<ConfigKey, SentChange>,
     guard: DeleteGuard,
     /// The entries of the bulk delete that the guard holds back.
     skipped: BTreeSet<ConfigKey>,
+    /// The entries whose deletion waits for further ones.
+    deferred: BTreeSet<ConfigKey>,
     /// Whether the target has refused the last announcement of deletions.
     was_refused: bool,
+    /// The entries that the next round must compare besides the changed ones. `None` stands for all.
+    pending: Option<BTreeSet<ConfigKey>>,
+    /// Whether the last round has compared all entries.
+    pub(super) was_whole: bool,
 }
 
 /// The entries of one round that are to be changed.
@@ -35,23 +42,47 @@ struct RoundPlan {
     creations: Vec<ConfigKey>,
     older: Vec<ConfigKey>,
     deletes: Vec<ConfigKey>,
-    /// The number of entries in the target that have a mark, or are to be deleted.
+    /// The number of entries in the target that have a mark, or are to be deleted. See [`MANY_COPIES`].
     copies: usize,
 }
 
 impl NamespaceSync {
     pub(super) fn new(id: String) -> Self {
-        let (sent, guard, skipped) = Default::default();
-        Self { sides: NamespaceComparison::new(id), sent, guard, skipped, was_refused: false }
+        Self { sides: NamespaceComparison::new(id), ..Self::default() }
     }
 
     pub(super) fn id(&self) -> &str {
         &self.sides.id
     }
 
-    pub(super) fn round(&mut self, job: &SyncJob, report: &mut SyncReport) -> Fallible {
+    /// Whether it needs a round, if the source has `changed` these namespaces.
+    pub(super) fn is_due(&self, changed: &BTreeSet<String>) -> bool {
+        changed.contains(self.id()) || !self.deferred.is_empty()
+    }
+
+    /// Unless it `is_whole`, the round may compare only the entries that have changed since the last one.
+    pub(super) fn round(
+        &mut self,
+        job: &SyncJob,
+        is_whole: bool,
+        report: &mut SyncReport,
+    ) -> Fallible {
         report.namespaces.push(self.id().to_owned());
-        self.sides.refresh(job, &mut self.sent)?;
+        // A bulk delete ends only when a round finds none of its entries to delete.
+        let pending = self.pending.take().filter(|_| !is_whole && self.skipped.is_empty());
+        self.deferred.clear();
+        self.sides.start_round(job, &mut self.sent, pending)?;
+        self.was_whole = self.sides.changed.is_none();
+        self.pending = self.resolve_differences(job, report)?;
+        Ok(())
+    }
+
+    /// Returns what is pending for the next round.
+    fn resolve_differences(
+        &mut self,
+        job: &SyncJob,
+        report: &mut SyncReport,
+    ) -> Fallible<Option<BTreeSet<ConfigKey>>> {
         let mut plan = self.plan(job, report);
         let mut review = ChangeReview { job, sides: &self.sides, report };
         plan.writes.extend(review.creations(&plan.creations)?);
@@ -65,13 +96,15 @@ impl NamespaceSync {
         }
         self.apply(job, &plan.writes, &deletes, report)?;
         if deletes.is_empty() || job.options.dry_run || job.source.is_folder() {
-            return Ok(());
+            return Ok(Some(self.deferred.clone()));
         }
         // The source may have undone a deletion since it was listed.
         self.sides.refresh(job, &mut self.sent)?;
         let undone = Vec::from_iter(deletes.into_iter().filter(|it| self.sides.is_missing(it)));
         let undone = ChangeReview { job, sides: &self.sides, report }.creations(&undone)?;
-        self.apply(job, &undone, &[], report)
+        self.apply(job, &undone, &[], report)?;
+        // The refresh may have read other changes, which the history will not show again.
+        Ok(self.sides.changed.clone())
     }
 
     /// Changes the target, and records the result in its ledger.
@@ -101,6 +134,9 @@ impl NamespaceSync {
 
     fn plan(&self, job: &SyncJob, report: &mut SyncReport) -> RoundPlan {
         let (sides, mut plan) = (&self.sides, RoundPlan::default());
+        if sides.changed.is_some() {
+            plan.copies = MANY_COPIES;
+        }
         if sides.source.entries.is_empty() {
             report.warnings.push(format!("the source has no entry in namespace {}", sides.id));
         }
@@ -151,7 +187,7 @@ impl NamespaceSync {
                 self.skipped.clear();
                 match self.guard.check(Instant::now(), pending, recent) {
                     DeleteVerdict::Allowed => return keys,
-                    DeleteVerdict::Deferred => report.has_deferred = true,
+                    DeleteVerdict::Deferred => self.deferred.extend(keys),
                     DeleteVerdict::Bulk => {
                         self.skipped.extend(keys);
                         report.failures.push(format!(

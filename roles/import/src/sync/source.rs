@@ -7,8 +7,8 @@ use rollcall_meta_core::config_store::{ConfigEntry, ConfigKey};
 use rollcall_meta_core::namespaces;
 use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 
-use super::listing::{LEDGER_GROUP, NamespaceListing};
-use super::store::{LatestChange, StoreClient};
+use super::listing::{LEDGER_GROUP, LatestChange, NamespaceListing};
+use super::store::StoreClient;
 use crate::Fallible;
 
 /// How the dataIds begin in the ledger of the copies from other clusters.

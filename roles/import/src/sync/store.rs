@@ -10,7 +10,7 @@ use rollcall_base::admin_client::{AdminClient, escaped};
 use rollcall_core::limits;
 use rollcall_meta_core::config_store::ConfigKey;
 
-use super::listing::{EntryState, NamespaceListing, may_be_encrypted};
+use super::listing::{EntryState, LEDGER_GROUP, LatestChange, NamespaceListing, may_be_encrypted};
 use crate::lock::locked;
 use crate::target::{BodyEncoder, ImportTarget, query};
 use crate::{Fallible, StatusError};
@@ -32,19 +32,6 @@ const SOURCE_WORDS: [(&str, &str); 7] = [
 pub(super) enum StoreSide {
     Source,
     Target,
-}
-
-/// Identifies the last change of any entry that the key may read.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct LatestChange {
-    version: u64,
-    time_ms: u64,
-}
-
-impl LatestChange {
-    fn of(row: &VersionRow) -> Self {
-        Self { version: row.change.version, time_ms: row.change.time_ms }
-    }
 }
 
 pub(super) struct StoreClient {
@@ -69,29 +56,51 @@ impl StoreClient {
         &self,
         earlier: LatestChange,
     ) -> Fallible<Option<BTreeSet<String>>> {
-        let page = self.request(|node| current_history(node, limits::CONFIG_VERSIONS_PAGE_MAX))?;
-        let later = page.versions.iter().position(|it| LatestChange::of(it) == earlier);
-        let rows = later.map(|count| page.versions.into_iter().take(count));
-        Ok(rows.map(|rows| rows.map(|it| it.change.namespace).collect()))
+        let rows = self.request(|node| versions_after(node, earlier))?;
+        Ok(rows.map(|rows| rows.into_iter().map(|it| it.change.namespace).collect()))
     }
 
     /// Lists a namespace on one node, after a majority has confirmed that the node is current.
     pub(super) fn list(&self, namespace: &str) -> Fallible<NamespaceListing> {
         let mut listing = self.request(|node| {
-            require_current(node)?;
-            list_pages(node, namespace)
+            let latest = require_current(node)?;
+            Ok(NamespaceListing { latest, ..list_pages(node, namespace)? })
         })?;
         self.add_data_keys(namespace, &mut listing)?;
         Ok(listing)
     }
 
+    /// Brings a listing up to date, and returns whether the history has allowed that. It reads the entries in
+    /// `changed` and those that the history shows, and adds these to it.
+    pub(super) fn catch_up(
+        &self,
+        namespace: &str,
+        listing: &mut NamespaceListing,
+        changed: &mut BTreeSet<ConfigKey>,
+    ) -> Fallible<bool> {
+        let Some(earlier) = listing.latest else { return Ok(false) };
+        let wanted = &*changed;
+        let (latest, entries) =
+            match self.request(|node| read_changed(node, namespace, earlier, wanted)) {
+                Ok(Some(changes)) => changes,
+                Err(error) if error.is_transient() => return Err(error),
+                // A read is refused where a listing omits the entry.
+                Ok(None) | Err(_) => return Ok(false),
+            };
+        for (key, entry) in &entries {
+            listing.remove(key);
+            if let Some(entry) = entry {
+                listing.add(key.clone(), entry);
+            }
+        }
+        listing.latest = Some(latest);
+        changed.extend(entries.into_keys().filter(|it| it.group() != LEDGER_GROUP));
+        Ok(true)
+    }
+
     /// An entry with its content.
     pub(super) fn find(&self, key: &ConfigKey) -> Fallible<Option<EntryDescription>> {
-        let path = format!("/api/config?{}", key_query(key));
-        self.request(|node| match node.send("GET", &path, "")? {
-            response if response.status == 404 => Ok(None),
-            response => node.parse(&response.accept(node, &path)?).map(Some),
-        })
+        self.request(|node| read_entry(node, key))
     }
 
     /// Goes through the changes of ordinary versions that the query `filter` selects, newest first, until one is wanted.
@@ -180,6 +189,54 @@ fn require_current(node: &AdminClient) -> Fallible<Option<LatestChange>> {
     let newest = page.versions.first().map(LatestChange::of);
     // A search that has ended early names its position, which moves with every change.
     Ok(newest.or(page.next.map(|version| LatestChange { version, time_ms: 0 })))
+}
+
+/// The versions that follow `earlier`, newest first. `None` if one page of the history does not reach back to it.
+fn versions_after(node: &AdminClient, earlier: LatestChange) -> Fallible<Option<Vec<VersionRow>>> {
+    for limit in [limits::SYNC_RECENT_VERSIONS, limits::CONFIG_VERSIONS_PAGE_MAX] {
+        let mut rows = current_history(node, limit)?.versions;
+        if let Some(count) = rows.iter().position(|it| LatestChange::of(it) == earlier) {
+            rows.truncate(count);
+            return Ok(Some(rows));
+        }
+    }
+    Ok(None)
+}
+
+/// The latest change, and entries as of that change or later.
+type ChangedEntries = (LatestChange, BTreeMap<ConfigKey, Option<EntryDescription>>);
+
+/// Uses one node, because another may lack the changes that this one's history shows.
+fn read_changed(
+    node: &AdminClient,
+    namespace: &str,
+    earlier: LatestChange,
+    wanted: &BTreeSet<ConfigKey>,
+) -> Fallible<Option<ChangedEntries>> {
+    let Some(rows) = versions_after(node, earlier)? else { return Ok(None) };
+    let mut keys = wanted.clone();
+    for name in rows.iter().map(|it| &it.change).filter(|it| it.namespace == namespace) {
+        let key = ConfigKey::new(namespace, &name.group, &name.data_id);
+        keys.insert(key.map_err(|error| node.unexpected(&error.to_string()))?);
+    }
+    if keys.len() > limits::SYNC_REREAD_ENTRIES_MAX {
+        return Ok(None);
+    }
+    let mut entries = BTreeMap::new();
+    for key in keys {
+        // An alias without entries of its own leads to the default namespace.
+        let entry = read_entry(node, &key)?.filter(|it| it.namespace == namespace);
+        entries.insert(key, entry.map(|it| EntryDescription { content: None, ..it }));
+    }
+    Ok(Some((rows.first().map_or(earlier, LatestChange::of), entries)))
+}
+
+fn read_entry(node: &AdminClient, key: &ConfigKey) -> Fallible<Option<EntryDescription>> {
+    let path = format!("/api/config?{}", key_query(key));
+    match node.send("GET", &path, "")? {
+        response if response.status == 404 => Ok(None),
+        response => node.parse(&response.accept(node, &path)?).map(Some),
+    }
 }
 
 fn list_pages(node: &AdminClient, namespace: &str) -> Fallible<NamespaceListing> {

@@ -5,12 +5,14 @@ mod safety;
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Output};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rollcall_core::limits;
 use rollcall_tests::program::{signal, wait};
 use rollcall_tests::tls::Certificates;
-use rollcall_tests::{Cli, Cluster, Options, Rollcall, eventually, http};
+use rollcall_tests::{Cli, Cluster, Options, Relay, Rollcall, eventually, http};
 use serde_json::Value;
 use tempfile::{NamedTempFile, TempDir};
 
@@ -233,6 +235,46 @@ fn a_follower_of_two_namespaces_reports_the_changes_and_conflicts_of_each() {
 
     let contents = ["a", "b --namespace dev"].map(|it| Operator::of(&target).content(it));
     assert_eq!(contents, ["2", "mine"]);
+}
+
+#[test]
+fn a_follower_copies_single_changes_without_listing_a_large_namespace() {
+    let nodes = [node(), node()];
+    let [source, target] = nodes.each_ref().map(Operator::of);
+    let count = 3 * BULK;
+    source.succeeds(&import_of(&folder(count), ""), b"");
+    let (from, listings) = (nodes[0].addresses.meta, Arc::new(AtomicUsize::new(0)));
+    let counter = Arc::clone(&listings);
+    let relay = Relay::with_filter(from.ip(), from, move |connection| {
+        let counter = Arc::clone(&counter);
+        Ok(Box::new(move |direction, bytes| {
+            counter.fetch_add(bytes.starts_with(b"GET /api/configs?").into(), Ordering::Relaxed);
+            connection.send(direction, bytes)
+        }))
+    });
+    let line = format!("config sync --from {} --namespace public --prune", relay.address);
+    let follower = Follower::start(&line, &nodes[1]);
+    follower.wait_for("Synced");
+    assert_eq!(listings.swap(0, Ordering::Relaxed), 1);
+    target.each(&["set e1 mine"]);
+
+    source.each(&["set e0 2", "set e1 2", "set new 1"]);
+    follower.wait_for("Created public/DEFAULT_GROUP/new");
+    source.each(&["delete e2", "delete e3"]);
+    follower.wait_for("Deleted public/DEFAULT_GROUP/e3");
+    source.each(&["set e2 back"]);
+    eventually("the entry returns", || target.content("e2") == "back");
+
+    // These are five rounds or more. A slow run includes periodic comparisons of everything.
+    assert!(listings.load(Ordering::Relaxed) < 5);
+    let contents = ["e0", "e1", "e3", "new"].map(|it| target.content(it));
+    assert_eq!(contents, ["2", "mine", "", "1"]);
+    assert_eq!(follower.count("e1: edited"), 1);
+    for number in 4..4 + BULK {
+        source.each(&[&format!("delete e{number}")]);
+    }
+    follower.wait_for("skipped a bulk delete");
+    assert!(target.entry_count() > count - BULK);
 }
 
 #[test]
