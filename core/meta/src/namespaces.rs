@@ -1,5 +1,7 @@
 //! Nacos namespaces: what an id means, which ids may be created, and those that were, in the admin settings.
 
+use std::ops::Bound;
+
 use rollcall_protocol::message;
 use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::DataInfoId;
@@ -82,6 +84,16 @@ pub fn id(namespace: &str) -> DataInfoId {
 /// Returns whether a namespace was created.
 pub fn is_created(settings: &MetaState, namespace: &str) -> bool {
     settings.value(&id(namespace)).is_some()
+}
+
+/// The display name and the description of a created namespace.
+pub fn info(settings: &MetaState, namespace: &str) -> Option<NamespaceInfo> {
+    serde_json::from_str(settings.value(&id(namespace))?).ok()
+}
+
+/// Iterates over the ids of the created namespaces, in no meaningful order.
+pub fn ids(settings: &MetaState) -> impl Iterator<Item = &str> {
+    settings.ids_in(STORE_GROUP, Bound::Unbounded).map(DataInfoId::data_id)
 }
 
 /// Iterates over the created namespaces, in no meaningful order.

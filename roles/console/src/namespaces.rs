@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use maud::{Html, html};
 use rollcall_meta_core::namespaces;
 use rollcall_protocol::nacos::PUBLIC_NAMESPACE;
-use rollcall_protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_protocol::nacos::tools::{instance_id, namespace_name};
 
 use super::PageContext;
@@ -40,8 +39,7 @@ impl Namespace {
             Self::OfConfig => id,
         };
         let settings = context.node.meta();
-        let stored = settings.value(&namespaces::id(id)).filter(|_| context.sees_namespace(id));
-        let info = stored.and_then(|it| serde_json::from_str::<NamespaceInfo>(it).ok());
+        let info = namespaces::info(&settings, id).filter(|_| context.sees_namespace(id));
         match info.map(|it| it.name).filter(|it| !it.trim().is_empty()) {
             Some(name) if name == PUBLIC_NAMESPACE && name != id => format!("{name} · {id}"),
             name => name.unwrap_or_else(|| id.to_owned()),
@@ -89,8 +87,7 @@ impl Namespace {
         let mut counts: BTreeMap<&str, _> = used;
         let is_alias = selected == PUBLIC_NAMESPACE && !counts.contains_key(selected);
         let selected = if is_alias { default } else { selected };
-        let created =
-            namespaces::all(&settings).map(|(id, _)| id).filter(|id| context.sees_namespace(id));
+        let created = namespaces::ids(&settings).filter(|id| context.sees_namespace(id));
         for id in created.chain([default, selected]).filter(|id| !id.is_empty()) {
             counts.entry(id).or_default();
         }

@@ -25,7 +25,7 @@ const NEWS_MS: u64 = 86_400_000;
 fn select(context: &PageContext<'_>, is_shown: impl Fn(&ListedDraft) -> bool) -> Vec<ListedDraft> {
     let mut shown = context.configs.drafts();
     shown.retain(is_shown);
-    shown.sort_by_key(|it| it.entry.modified_ms());
+    shown.sort_by_cached_key(|it| it.entry.modified_ms());
     shown
 }
 
@@ -37,7 +37,8 @@ pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
             why: message!("list_offset", "must be a number of rows"),
         }
     })?;
-    let (waiting, own) = (select(context, |it| it.is_awaited), select(context, |it| it.is_own));
+    let mut waiting = select(context, |it| it.is_awaited || it.is_own);
+    let own = Vec::from_iter(waiting.extract_if(.., |it| it.is_own));
     // The list shrinks with each review.
     let offset = if offset < waiting.len() { offset } else { 0 };
     let until = context.node.monotonic() + limits::CONFIG_ANALYSIS_TIMEOUT;

@@ -1,6 +1,6 @@
 //! The page that lists the namespaces of config entries, and creates a namespace.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use maud::{Html, html};
 use rollcall_admin::api::ApiCall;
@@ -29,11 +29,22 @@ pub async fn page(context: &PageContext<'_>) -> Html {
     let (counts, rows) = (context.configs.namespaces(), limits::CONSOLE_ROWS_MAX);
     let after = context.params.raw("after").unwrap_or_default();
     let used = counts.keys().map(String::as_str).filter(|id| *id > after).take(rows + 1);
-    let mut listed: BTreeMap<_, _> =
-        used.chain([DEFAULT_NAMESPACE]).map(|id| (id, NamespaceInfo::default())).collect();
-    listed.extend(namespaces::all(&settings).filter(|(id, _)| context.sees_namespace(id)));
-    listed.retain(|id, _| *id > after);
-    let last = listed.keys().nth(rows - 1).filter(|_| listed.len() > rows);
+    let created = namespaces::ids(&settings).filter(|id| context.sees_namespace(id));
+    // One id more than a page shows that another follows.
+    let mut ids = BTreeSet::new();
+    for id in used.chain([DEFAULT_NAMESPACE]).chain(created).filter(|id| *id > after) {
+        if ids.len() <= rows || ids.last().is_some_and(|last| id < *last) {
+            ids.insert(id);
+        }
+        if ids.len() > rows + 1 {
+            ids.pop_last();
+        }
+    }
+    let last = ids.iter().nth(rows - 1).filter(|_| ids.len() > rows);
+    let listed = ids.iter().take(rows).map(|id| {
+        let info = namespaces::info(&settings, id).filter(|_| context.sees_namespace(id));
+        (id, info.unwrap_or_default())
+    });
     let may_change = context.configs.may_change_namespaces();
     let next = last.map(|id| link(paths::NAMESPACES, &[("after", id)]));
     html! {
@@ -46,7 +57,7 @@ pub async fn page(context: &PageContext<'_>) -> Html {
             thead { tr { th scope="col" { (text("namespace_list.name")) } th scope="col" { (text("namespace_list.id")) } th scope="col" { (text("common.description")) } th.number scope="col" { (text("namespace_list.entries")) }
                 @if may_change { th scope="col" { span.unseen { (text("common.actions")) } } }
             } }
-            tbody { @for (id, info) in listed.iter().take(rows) { tr {
+            tbody { @for (id, info) in listed { tr {
                 th scope="row" { a href=(link(paths::CONFIGS, &[("namespace", id)])) { @if info.name.trim().is_empty() { (id) } @else { (info.name) } } }
                 td { code { (id) } }
                 td.metadata { (info.description.as_deref().unwrap_or_default()) }
