@@ -2,14 +2,18 @@
 
 import hashlib
 import os
+import re
 import selectors
 import socket
 import struct
+from abc import ABC, abstractmethod
 from contextlib import ExitStack
 from functools import partial
 from http.client import HTTPResponse
+from typing import Any
 from urllib.parse import urlencode
 
+from . import grpc
 from .client import WAIT_SECONDS_MAX, check, check_count, wait_until
 from .site import Cost, Rollcall, Round, Site
 from .table import Size, Suite
@@ -18,52 +22,89 @@ LISTENING = Suite("listeners")
 LISTENERS = Size(1000, "listeners")
 
 
-class LongPolls:
-    """Nacos 1 clients that listen to an entry of their own. Each has another address, by which a percentage selects."""
+class Listeners(ABC):
+    """Clients that listen to an entry of their own. Each has another address, by which a percentage selects."""
 
     def __init__(self, site: Site, count: int, cleanup: ExitStack) -> None:
         self.site, self.name = site, f"listened-{os.urandom(4).hex()}"
         self.query = f"namespace={site.namespace}&group=DEFAULT_GROUP&dataId={self.name}"
+        self.key = {"tenant": site.namespace, "group": "DEFAULT_GROUP", "dataId": self.name}
         self.selector = cleanup.enter_context(selectors.DefaultSelector())
         self.notified = 0
         self.publish("first")
         site.await_quiet()
-        entry = f"{self.name}\2DEFAULT_GROUP\2{hashlib.md5(b'first').hexdigest()}\2{site.namespace}\1"
-        body = urlencode({"Listening-Configs": entry})
-        request = (
-            f"POST /nacos/v1/cs/configs/listener HTTP/1.1\r\nHost: {site.nacos.address}\r\n"
-            f"Long-Pulling-Timeout: 120000\r\nContent-Type: application/x-www-form-urlencoded\r\n"
-            f"Content-Length: {len(body)}\r\n\r\n{body}"
-        )
-        host, port = site.nacos.address.rsplit(":", 1)
+        port, request = self.listen_request(hashlib.md5(b"first").hexdigest())
+        host = site.nacos.address.rsplit(":", 1)[0]
         for number in range(count):
             source = (f"127.77.{number // 250}.{number % 250 + 1}", 0)
-            client = cleanup.enter_context(socket.create_connection((host, int(port)), WAIT_SECONDS_MAX, source))
+            client = cleanup.enter_context(socket.create_connection((host, port), WAIT_SECONDS_MAX, source))
             # A reset leaves no socket in TIME_WAIT.
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("2i", 1, 0))
-            client.sendall(request.encode())
+            client.sendall(request)
             self.selector.register(client, selectors.EVENT_READ, client)
         if isinstance(site, Rollcall):
-            wait_until(lambda: self.waiting(site) == count, "the listeners")
+            wait_until(lambda: self.waiting(site)["count"] == count, "the listeners")
         site.await_quiet()
-        check(not self.selector.select(0), "a long poll has ended without a change")
+        for key, _ in self.selector.select(0):
+            check(not self.on_readable(key.data), "a listener is notified without a change")
+
+    @abstractmethod
+    def listen_request(self, md5: str) -> tuple[int, bytes]:
+        """The port, and what a client sends to it."""
+
+    @abstractmethod
+    def on_readable(self, client: socket.socket) -> bool:
+        """Returns whether the client has the change."""
 
     def publish(self, content: str) -> None:
-        fields = {"tenant": self.site.namespace, "group": "DEFAULT_GROUP", "dataId": self.name, "content": content}
-        self.site.nacos.form("/nacos/v1/cs/configs", fields, "true")
+        self.site.nacos.form("/nacos/v1/cs/configs", self.key | {"content": content}, "true")
 
-    def waiting(self, site: Rollcall) -> int:
-        return int(site.admin.read(f"/api/config/listeners?{self.query}")["count"])
+    def waiting(self, site: Rollcall) -> Any:
+        return site.admin.read(f"/api/config/listeners?{self.query}")
 
     def receive(self, silence_seconds: float) -> None:
         """Reads notifications until all clients have one, or no more arrive."""
         while self.selector.get_map() and (events := self.selector.select(silence_seconds if self.notified else 10)):
             for key, _ in events:
-                self.selector.unregister(key.data)
-                with HTTPResponse(key.data) as response:
-                    response.begin()
-                    check(response.status == 200 and self.name.encode() in response.read(), "wrong notification")
-                self.notified += 1
+                if self.on_readable(key.data):
+                    self.selector.unregister(key.data)
+                    self.notified += 1
+
+
+class LongPolls(Listeners):
+    """Nacos 1 clients."""
+
+    def listen_request(self, md5: str) -> tuple[int, bytes]:
+        address = self.site.nacos.address
+        body = urlencode({"Listening-Configs": f"{self.name}\2DEFAULT_GROUP\2{md5}\2{self.site.namespace}\1"})
+        request = (
+            f"POST /nacos/v1/cs/configs/listener HTTP/1.1\r\nHost: {address}\r\n"
+            f"Long-Pulling-Timeout: 120000\r\nContent-Type: application/x-www-form-urlencoded\r\n"
+            f"Content-Length: {len(body)}\r\n\r\n{body}"
+        )
+        return int(address.rsplit(":", 1)[1]), request.encode()
+
+    def on_readable(self, client: socket.socket) -> bool:
+        with HTTPResponse(client) as response:
+            response.begin()
+            check(response.status == 200 and self.name.encode() in response.read(), "wrong notification")
+        return True
+
+
+class GrpcListeners(Listeners):
+    """Nacos 2 clients that acknowledge a notification and read the content. The generator's share an address."""
+
+    def listen_request(self, md5: str) -> tuple[int, bytes]:
+        listen = {"listen": True, "configListenContexts": [self.key | {"md5": md5}]}
+        return self.site.grpc_port, grpc.open_connection() + grpc.call(1, "ConfigBatchListenRequest", listen)
+
+    def on_readable(self, client: socket.socket) -> bool:
+        received = client.recv(1 << 16)
+        check(received, "the server has closed a connection")
+        if push := re.search(rb'ConfigChangeNotifyRequest.*?"requestId":"(.+?)"', received, re.DOTALL):
+            acknowledgement = grpc.respond("ConfigChangeNotifyResponse", push[1].decode())
+            client.sendall(acknowledgement + grpc.call(2, "ConfigQueryRequest", self.key))
+        return b'"content":"second"' in received
 
 
 def change_for_all(site: Site, count: int) -> Cost:
@@ -79,18 +120,21 @@ def change_for_all(site: Site, count: int) -> Cost:
         return cost
 
 
-def change_for_half(site: Rollcall, count: int) -> Cost:
+def change_for_half(kind: type[Listeners], site: Rollcall, count: int) -> Cost:
     with ExitStack() as cleanup:
-        polls = LongPolls(site, count, cleanup)
+        clients = kind(site, count, cleanup)
 
         def change() -> None:
-            site.admin.change(f"/api/config/set?{polls.query}", {"content": "second", "grayPercent": 50})
-            polls.receive(silence_seconds=0.2)
+            site.admin.change(f"/api/config/set?{clients.query}", {"content": "second", "grayPercent": 50})
+            clients.receive(silence_seconds=0.2)
 
         cost = site.time(change)
-        check_count(polls.notified, count - polls.waiting(site), "notifications")
+        # A long poll ends with its notification, and a gRPC client goes on listening to the gray version.
+        waiting = clients.waiting(site)
+        selected = count - waiting["count"] + sum(waiting["gray"]["counts"].values())
+        check_count(clients.notified, selected, "notifications")
         # Six standard deviations.
-        check(abs(polls.notified - count / 2) <= 3 * count**0.5, f"{polls.notified} of {count} are not half")
+        check(abs(clients.notified - count / 2) <= 3 * count**0.5, f"{clients.notified} of {count} are not half")
         return cost
 
 
@@ -101,7 +145,12 @@ def _(site: Site, count: int) -> Round:
 
 @LISTENING.row("config change for 50%", "long poll", LISTENERS, 10)
 def _(site: Rollcall, count: int) -> Round:
-    return partial(change_for_half, site, count)
+    return partial(change_for_half, LongPolls, site, count)
+
+
+@LISTENING.row("config change and reads for 50%", "gRPC", LISTENERS, 10)
+def _(site: Rollcall, count: int) -> Round:
+    return partial(change_for_half, GrpcListeners, site, count)
 
 
 @LISTENING.row("/config/listeners", "console", LISTENERS, 1)

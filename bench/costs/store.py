@@ -42,7 +42,16 @@ def search(query: str, matches: int | None, site: Site, count: int) -> Round:
     """Without `matches`, all entries match."""
     entries(site, count)
     path = f"{CONFIGS}?tenant={site.namespace}&group=&pageNo=1&pageSize=10&{query}"
-    return site.repeat(lambda: check_count(site.nacos.read(path)["totalCount"], matches or count, "matches"))
+    if not isinstance(site, Rollcall) and not site.nacos.read(path)["totalCount"]:
+        # r-nacos has no wildcards, and finds a part of a name without them.
+        path = path.replace("*", "")
+
+    def run() -> None:
+        page = site.nacos.read(path)
+        check_count(page["totalCount"], matches or count, "matches")
+        check_count(sum("marker=" in it["content"] for it in page["pageItems"]), matches or 10, "entries")
+
+    return site.repeat(run)
 
 
 def check_entries(namespace: str, count: int, site: Rollcall) -> None:
@@ -61,6 +70,14 @@ STORE.peer_row("search by part of a name", "Nacos HTTP", ENTRIES, 10)(partial(se
 STORE.row("search by content", "Nacos HTTP", ENTRIES, 10)(
     partial(search, "search=blur&dataId=&config_detail=*value-000001*", 1)
 )
+
+
+@STORE.row("page of an empty group", "admin API", ENTRIES, 1)
+def _(site: Rollcall, count: int) -> Round:
+    entries(site, count)
+    return site.repeat(lambda: site.admin.get(f"/api/configs?namespace={site.namespace}&group=EMPTY", '"configs":[]'))
+
+
 STORE.page("/console/configs", ENTRIES, 1, entries, FIRST)
 STORE.page("/console/configs?named=000000", ENTRIES, 10, entries, FIRST)
 STORE.page("/console/configs?containing=value-000000", ENTRIES, 10, entries, FIRST)

@@ -6,11 +6,12 @@ import time
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 
 from .client import check, wait_until
 from .cluster import cpu_us, start
 from .site import TOKEN, Cost, Rollcall, Round, fixture
-from .store import ENTRIES, FIRST, check_entries, entries
+from .store import ENTRIES, FIRST, check_entries, entries, entry
 from .table import Suite
 
 SYNC = Suite("sync")
@@ -22,6 +23,7 @@ POLL_SECONDS = 1.1
 class Follower:
     process: subprocess.Popen[bytes]
     target: Rollcall
+    log: Path
 
 
 def sync_command(source: Rollcall, target: Rollcall) -> list[str]:
@@ -43,8 +45,10 @@ def copy(source: Rollcall, count: int, cleanup: ExitStack) -> tuple[Rollcall, Co
 @fixture
 def follower(source: Rollcall, count: int) -> Follower:
     target, _ = copy(source, count, source.cleanup)
-    process = start([*sync_command(source, target), "--follow"], source.folder / "sync.log", source.cleanup)
-    return Follower(process, target)
+    log = source.folder / "sync.log"
+    process = start([*sync_command(source, target), "--follow", "--prune"], log, source.cleanup)
+    wait_until(lambda: "Synced" in log.read_text(), "the first comparison")
+    return Follower(process, target, log)
 
 
 @SYNC.row("config sync to empty nodes", "command", ENTRIES, 10)
@@ -79,10 +83,29 @@ def follow_changes(is_synced: bool, source: Rollcall, count: int) -> Round:
         change(source.namespace if is_synced else "other")
         return Cost(cpu_us(servers) - servers_before, cpu_us([pid]) - command_before)
 
-    # The follower has finished its first comparison when it copies a change.
-    change(source.namespace)
     return run
 
 
 SYNC.row("--follow: change in its namespace", "command", ENTRIES, 1)(partial(follow_changes, True))
 SYNC.row("--follow: change in another one", "command", ENTRIES, 1)(partial(follow_changes, False))
+
+
+@SYNC.row("--follow: deletion", "command", ENTRIES, 1)
+def _(source: Rollcall, count: int) -> Round:
+    running = follower(source, count)
+    pid, target, numbers = running.process.pid, running.target, itertools.count(1)
+    servers = source.pids + target.pids
+
+    def run() -> Cost:
+        name = entry(next(numbers))["dataId"]
+        source.await_quiet(pid, *target.pids)
+        servers_before, command_before = cpu_us(servers), cpu_us([pid])
+        source.admin.change(f"/api/config/delete?namespace={source.namespace}&dataId={name}")
+        line = f"Deleted {source.namespace}/DEFAULT_GROUP/{name}"
+        wait_until(lambda: line in running.log.read_text(), "the deletion")
+        cost = Cost(cpu_us(servers) - servers_before, cpu_us([pid]) - command_before)
+        target.reconnect()
+        target.admin.send("GET", f"/api/config?namespace={source.namespace}&dataId={name}", status=404)
+        return cost
+
+    return run
