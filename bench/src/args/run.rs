@@ -32,7 +32,7 @@ pub(crate) struct Run {
     /// Number of local nodes to start without --target [default: 3].
     #[arg(long, value_name = "N", conflicts_with = "target", value_parser = clap::value_parser!(u8).range(1..=7))]
     pub(crate) nodes: Option<u8>,
-    /// Kill one of the local nodes after a quarter of the duration, and start it again after half.
+    /// Kill the local Raft leader after a quarter of the duration, start it again after half, and run until it has its slots again.
     #[arg(long)]
     pub(crate) failover: bool,
     /// Write the plot of --ramp, answered against offered, as an SVG image.
