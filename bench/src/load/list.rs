@@ -1,13 +1,17 @@
 //! Finds the instances in a received list. It scans for their marks, because parsing a long list would take longer
 //! than the server needs to send it.
 
+use std::sync::Mutex;
 use std::time::Instant;
 
 use memchr::memmem::Finder;
 use rollcall_protocol::sofa::ReceivedData;
+use rollcall_protocol::support::tables::Seed;
 use serde_json::Value as Json;
 
+use super::context::lock;
 use super::plan::{Plan, address_checksum};
+use super::workload::PeakOperation;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Mark {
@@ -49,10 +53,22 @@ pub(super) struct Scanner {
     version: Finder<'static>,
     /// A config entry has these bytes, with its mark in place of the first ones.
     config_padding: Vec<u8>,
+    /// One for each service in a closed loop of queries, and otherwise none.
+    last_responses: Vec<Mutex<Option<ScannedResponse>>>,
+    seed: Seed,
+}
+
+#[derive(Debug)]
+struct ScannedResponse {
+    /// Covers all of its bytes. Keeping them would take 3 KiB for a service of ten.
+    hash: u64,
+    list: List,
 }
 
 impl Scanner {
     pub(super) fn new(plan: &Plan) -> Self {
+        let queries = plan.workload.closed_loop.filter(|it| it.operation == PeakOperation::Query);
+        let services = queries.map_or(0, |_| plan.workload.services);
         Self {
             mark: Finder::new(&plan.mark_prefix).into_owned(),
             name: Finder::new(plan.name_prefix()).into_owned(),
@@ -62,6 +78,8 @@ impl Scanner {
             disabled: Finder::new(r#""enabled":false"#),
             version: Finder::new(r#""lastRefTime":"#),
             config_padding: vec![b'x'; plan.workload.config_bytes],
+            last_responses: (0..services).map(|_| Mutex::default()).collect(),
+            seed: Seed(plan.run_id.into()),
         }
     }
 
@@ -120,6 +138,22 @@ impl Scanner {
         list
     }
 
+    /// The same for the response to a query. One that repeats the last response for its service is not scanned again.
+    pub(super) fn queried(&self, topic: usize, json: &[u8]) -> List {
+        let Some(last) = self.last_responses.get(topic) else {
+            return self.nacos(json);
+        };
+        let (hash, mut last) = (self.seed.hasher().hash_one(json), lock(last));
+        last.take_if(|it| it.hash != hash);
+        let scanned = last.get_or_insert_with(|| {
+            let mut list = self.nacos(json);
+            // Saves the check from sorting every copy.
+            list.marks.sort_unstable_by_key(|it| it.index);
+            ScannedResponse { hash, list }
+        });
+        scanned.list.clone()
+    }
+
     /// Reads the values of a Bolt list, each of which starts with its address.
     pub(super) fn bolt(&self, push: &ReceivedData<'_>) -> List {
         let mut list =
@@ -170,9 +204,32 @@ fn number<T: TryFrom<u64>>(rest: &mut &[u8]) -> Option<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::load::plan::Instance;
-    use crate::load::workload::Workload;
+    use crate::load::workload::{ClosedLoop, Workload};
+
+    #[test]
+    fn a_response_that_differs_from_the_last_is_scanned_again() {
+        let (operation, round) = (PeakOperation::Query, Duration::from_secs(1));
+        let closed_loop = Some(ClosedLoop { operation, calls: 1, warm_up: round, round });
+        let mut plan = Plan::new(Workload::default(), 0xabc, None).expect("valid");
+        plan.workload.closed_loop = closed_loop;
+        let scanner = Scanner::new(&plan);
+        let read = |revision, port: u32| {
+            let instance = Instance { topic: 0, index: 0, revision, generation: 0, variant: 0 };
+            let (ip, metadata) = (plan.ip(0, 0), plan.metadata_json(instance));
+            let host = format!(r#""ip":"{ip}","port":{port},"healthy":true,"metadata":{metadata}"#);
+            let list = scanner.queried(0, format!(r#"{{"hosts":[{{{host}}}]}}"#).as_bytes());
+            (list.marks.first().map(|it| it.revision), list.has_unmarked)
+        };
+
+        assert_eq!([read(1, 20_000), read(1, 20_000)], [(Some(1), false); 2]);
+        assert_eq!(read(2, 20_000), (Some(2), false));
+        assert_eq!([read(2, 20_001), read(2, 20_001)], [(None, true); 2]);
+        assert!(lock(&scanner.last_responses[0]).is_some());
+    }
 
     #[test]
     fn a_config_entry_must_have_its_whole_content() {

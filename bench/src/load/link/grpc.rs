@@ -124,7 +124,8 @@ impl GrpcLink {
                 let md5 = payload::strings(&payload::MD5, body).next().unwrap_or_default();
                 reply.md5 = String::from_utf8_lossy(md5).into_owned();
             }
-            Request::Query(_) | Request::Subscribe(_) => reply.list = Some(run.scanner.nacos(body)),
+            Request::Query(topic) => reply.list = Some(run.scanner.queried(topic, body)),
+            Request::Subscribe(_) => reply.list = Some(run.scanner.nacos(body)),
             Request::Listen(..) => reply.is_outdated = run.scanner.topic(body).is_some(),
             _ => {}
         }
