@@ -8,7 +8,6 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
-use tokio::task::LocalSet;
 
 use super::cluster::Cluster;
 use super::context::{Run, lock};
@@ -178,14 +177,16 @@ impl Phases<'_> {
 
     fn measure(&self, disruption: Option<Disruption<'_>>) -> io::Result<Outcome> {
         self.run.measured_from.get_or_init(Instant::now);
-        let (run, runtime) = (self.run, runtime()?);
+        let run = self.run;
         let ((ready, is_ready), (stop, is_stopped)) = (oneshot::channel(), oneshot::channel());
         thread::scope(|scope| {
             let monitor = scope.spawn(move || {
-                LocalSet::new()
-                    .block_on(&runtime, monitor::watch(run, &self.status, ready, is_stopped))
+                runtime()
+                    .map(|it| it.block_on(monitor::watch(run, &self.status, ready, is_stopped)))
             });
-            let _ = is_ready.blocking_recv();
+            if is_ready.blocking_recv().is_err() {
+                return Err(monitor.join().expect("it does not panic").expect_err("it has ended"));
+            }
             let (setup, mut looped) = (run.take_tally(), None);
             let meter = Meter::of_pids(Some(run.cluster.pids.clone()).filter(|it| !it.is_empty()));
             let (started_at, mut skipped, mut steps) = (Instant::now(), 0, Vec::new());
@@ -215,7 +216,7 @@ impl Phases<'_> {
             self.workers.order(Order::StopConsuming);
             drop(stop);
             let (samples, findings) = (
-                monitor.join().expect("it does not panic"),
+                monitor.join().expect("it does not panic")?,
                 std::mem::take(&mut *lock(&run.findings)),
             );
             if let count @ 1.. = samples.total.count(Counter::Abandoned) {
@@ -319,5 +320,5 @@ impl Phases<'_> {
 }
 
 fn probe(run: &Arc<Run>) -> io::Result<Vec<String>> {
-    LocalSet::new().block_on(&runtime()?, probe::probe_nodes(run)).map_err(io::Error::other)
+    runtime()?.block_on(probe::probe_nodes(run)).map_err(io::Error::other)
 }

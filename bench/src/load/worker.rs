@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::LocalSet;
 use tokio::time::MissedTickBehavior;
 
 use super::client::Client;
@@ -52,13 +52,22 @@ impl Workers {
     pub(super) fn start(run: &Arc<Run>) -> io::Result<Self> {
         let mut workers = Self { run: Arc::clone(run), queues: Vec::new(), threads: Vec::new() };
         for thread in 0..run.threads.len() {
-            let runtime = runtime()?;
             let run = Arc::clone(run);
             let (queue, commands) = mpsc::channel(PENDING_MAX);
-            let work = move || LocalSet::new().block_on(&runtime, serve(&run, thread, commands));
+            let (failed, failure) = oneshot::channel();
+            let work = move || match runtime() {
+                Ok(runtime) => {
+                    drop(failed);
+                    runtime.block_on(serve(&run, thread, commands));
+                }
+                Err(error) => _ = failed.send(error),
+            };
             let builder = std::thread::Builder::new().name(format!("clients-{thread}"));
             workers.threads.push(builder.spawn(work)?);
             workers.queues.push(queue);
+            if let Ok(error) = failure.blocking_recv() {
+                return Err(error);
+            }
         }
         Ok(workers)
     }
@@ -111,8 +120,9 @@ impl Drop for Workers {
     }
 }
 
-pub(super) fn runtime() -> io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()
+/// It runs the tasks itself. A `LocalSet` would be a second scheduler, which polls its main future whenever a socket is ready.
+pub(super) fn runtime() -> io::Result<LocalRuntime> {
+    Builder::new_current_thread().enable_all().build_local(LocalOptions::default())
 }
 
 async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Command>) {
