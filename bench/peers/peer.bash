@@ -2,18 +2,30 @@
 #
 # `check` prints the version that is installed, or says on stderr why there is none. `start` becomes the server, in the foreground: whoever
 # starts it owns the server's process.
+#
+# A peer that can form a cluster also defines `member INDEX COUNT BASE_PORT FOLDER`, which becomes node INDEX (from 0) of COUNT. Its HTTP port
+# on 127.0.0.1 is BASE_PORT + 10 * INDEX, and its gRPC port is 1000 higher.
 set -euo pipefail
 HERE=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
 main() {
   case "${1-} $#" in
-    "install 1" | "check 1" | "start 3") "$@" ;;
+    "install 1" | "check 1" | "start 3" | "member 5") "$@" ;;
     *)
-      echo "usage: $0 install | check | start PORT FOLDER" >&2
+      echo "usage: $0 install | check | start PORT FOLDER | member INDEX COUNT BASE_PORT FOLDER" >&2
       return 64
       ;;
   esac
 }
+
+member() {
+  echo "$NAME: this script starts no cluster" >&2
+  return 64
+}
+
+http_port() { echo $(($2 + 10 * $1)); }
+
+java_version() { java -XshowSettings:properties -version 2>&1 | sed -n 's/^ *java.runtime.version = //p'; }
 
 missing() {
   echo "missing: ${1:-run bench/peers/setup $NAME}" >&2

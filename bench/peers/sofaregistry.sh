@@ -38,7 +38,7 @@ check() {
   elif [ "$(id -u)" -ne 0 ]; then
     missing "it needs a network of its own, which only root can make: run as root"
   else
-    echo "$VERSION on Java $(java -XshowSettings:properties -version 2>&1 | sed -n 's/^ *java.runtime.version = //p')"
+    echo "$VERSION on Java $(java_version)"
   fi
 }
 
