@@ -6,6 +6,8 @@ source "$(dirname "$0")/peer.bash"
 
 NAME=nacos VERSION=3.1.0-bugfix
 LIB=$HERE/nacos/target/lib CLASSES=$HERE/nacos/target/classes
+# Nacos needs both Hessian jars, and the newer version of the classes that they share. A wildcard has no order.
+CLASS_PATH="$CLASSES:$LIB/hessian-4.0.63.jar:$LIB/*"
 
 install() {
   if check 2>/dev/null; then return; fi
@@ -44,7 +46,7 @@ member() {
   settings "$(http_port "$index" "$base_port")" >"$folder/conf/application.properties"
   cd "$folder" || return
   # The benchmark cannot read the CPU time of a compiler thread that has exited.
-  exec java -Xms5g -Xmx5g -XX:-UseDynamicNumberOfCompilerThreads "${options[@]}" -cp "$CLASSES:$LIB/*" \
+  exec java -Xms5g -Xmx5g -XX:-UseDynamicNumberOfCompilerThreads "${options[@]}" -cp "$CLASS_PATH" \
     -Dnacos.home="$folder" -Duser.home="$folder" -Dnacos.server.ip=127.0.0.1 -Dnacos.remote.grpc.listen.ip=127.0.0.1 \
     rollcall.bench.Launcher --spring.config.additional-location="file:$folder/conf/"
 }
@@ -58,6 +60,8 @@ nacos.core.auth.system.type=nacos
 nacos.core.auth.enabled=false
 nacos.core.auth.admin.enabled=false
 nacos.core.auth.console.enabled=false
+nacos.core.auth.server.identity.key=cluster
+nacos.core.auth.server.identity.value=rollcall-bench
 nacos.core.member.lookup.type=file
 management.defaults.metrics.export.enabled=false
 END

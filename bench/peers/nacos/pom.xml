@@ -26,13 +26,6 @@
       <groupId>io.github.pig-mesh.nacos</groupId>
       <artifactId>nacos-server</artifactId>
       <version>3.1.0-bugfix</version>
-      <exclusions>
-        <!-- It has older versions of the classes in com.caucho:hessian, and a class path with a wildcard has no order. -->
-        <exclusion>
-          <groupId>com.alipay.sofa</groupId>
-          <artifactId>hessian</artifactId>
-        </exclusion>
-      </exclusions>
     </dependency>
   </dependencies>
 
