@@ -273,7 +273,7 @@ pub struct AccessKeys {
 }
 
 struct LoadedKey {
-    key: Arc<AccessKey>,
+    key: Arc<EffectiveKey>,
     /// Each secret with the MAC that verifies its signatures.
     macs: Vec<(KeySecret, Hmac<Sha256>)>,
     owner: RegistrationOwner,
@@ -313,8 +313,8 @@ impl AccessKeys {
             let removals = values.of_key(name).filter(|it| it.value.is_none());
             let removal = removals.map(|it| it.version).max();
             is_same &= next.removals.set(name.into(), removal) == removal;
-            let key = EffectiveKey::find_in(values, name).map(EffectiveKey::into_key);
-            if key.as_ref() != self.find(name) {
+            let key = EffectiveKey::find_in(values, name);
+            if key.as_deref() != self.find(name) {
                 is_same = false;
                 next.set_key(name, key);
             }
@@ -332,7 +332,8 @@ impl AccessKeys {
     pub fn edited(&self, edits: &KeyEdits) -> Self {
         let mut next = self.copy(AccessValues::default());
         for (name, value) in edits {
-            next.set_key(name, value.as_deref().and_then(|it| serde_json::from_str(it).ok()));
+            let key = value.as_deref().and_then(|it| serde_json::from_str(it).ok());
+            next.set_key(name, key.map(EffectiveKey::of_merged));
         }
         let nacos_tokens =
             self.nacos_tokens.clone().filter(|_| !edits.contains_key(NACOS_TOKENS_EDIT));
@@ -370,7 +371,7 @@ impl AccessKeys {
     }
 
     /// Replaces a key, or removes it.
-    fn set_key(&mut self, name: &str, key: Option<AccessKey>) {
+    fn set_key(&mut self, name: &str, key: Option<EffectiveKey>) {
         let (loaded, name) = (key.map(|it| self.load(name, it)), Arc::<str>::from(name));
         if let Some(previous) = self.by_name.set(Arc::clone(&name), loaded.clone()) {
             self.password_count -= usize::from(!previous.key.is_plain());
@@ -390,7 +391,7 @@ impl AccessKeys {
         }
     }
 
-    fn load(&self, name: &str, key: AccessKey) -> Arc<LoadedKey> {
+    fn load(&self, name: &str, key: EffectiveKey) -> Arc<LoadedKey> {
         let macs = key.secrets(0).filter_map(|secret| {
             let mac = keyed_mac(&derive_secret(self.root.as_ref()?, name, secret.born_ms));
             Some((secret, mac))
@@ -402,7 +403,12 @@ impl AccessKeys {
 
     /// Returns the key with this name.
     pub fn find(&self, name: &str) -> Option<&AccessKey> {
-        self.by_name.get(name).map(|loaded| &*loaded.key)
+        self.by_name.get(name).map(|loaded| &**loaded.key)
+    }
+
+    /// Returns the names of all keys, in order.
+    pub fn names(&self) -> Vec<&str> {
+        self.by_name.iter().map(|(name, _)| &**name).collect()
     }
 
     /// Returns the name of the key whose permissions this owner has.
@@ -432,7 +438,7 @@ impl AccessKeys {
 
     /// The rights of a caller who holds these keys.
     #[inline]
-    pub fn rights(&self, names: [Option<&str>; 2]) -> Rights<&Arc<AccessKey>> {
+    pub fn rights(&self, names: [Option<&str>; 2]) -> Rights<&Arc<EffectiveKey>> {
         Rights::of_keys(names, |name| self.by_name.get(name).map(|loaded| &loaded.key))
     }
 
@@ -558,7 +564,7 @@ impl AccessKeys {
 
 impl fmt::Debug for AccessKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.by_name.iter().map(|(name, _)| name)).finish()
+        f.debug_list().entries(self.names()).finish()
     }
 }
 

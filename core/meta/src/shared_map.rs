@@ -44,6 +44,11 @@ impl<K, V> SharedMap<K, V> {
         self.chunks.is_empty()
     }
 
+    /// Whether one map is a copy of the other, and neither has changed since.
+    pub(crate) fn is_same_copy(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.chunks, &other.chunks)
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.iter_from(|_| false)
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::{
-    ANONYMOUS, AccessKey, AccessKeys, AdminRole, Permission, Proof, Rights,
+    ANONYMOUS, AccessKey, AccessKeys, AdminRole, EffectiveKey, Permission, Proof, Rights,
 };
 use rollcall_meta_core::config_store::{ConfigCondition, ConfigKey, DEFAULT_NAMESPACE};
 use rollcall_protocol::model::names::{
@@ -428,7 +428,7 @@ impl Guard {
 
     /// What a grant allows with these keys.
     #[inline]
-    pub fn config_rights(&self, grant: &ConfigGrant) -> Rights<&Arc<AccessKey>> {
+    pub fn config_rights(&self, grant: &ConfigGrant) -> Rights<&Arc<EffectiveKey>> {
         if self.is_open() || grant.0.is_administrator {
             return Rights::all_configs();
         }

@@ -3,6 +3,7 @@
 pub mod copies;
 pub mod failovers;
 pub mod gather;
+pub mod keys;
 pub mod peers;
 pub mod scan;
 pub mod scoped;

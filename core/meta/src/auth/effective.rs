@@ -1,21 +1,57 @@
 //! What a key may do once its roles are counted. Every permission check uses this.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Deref;
+use std::sync::OnceLock;
 
-use super::{AccessKey, AccessRole, AccessRoles, KeyEdits, Permission};
+use super::{AccessKey, AccessRole, AccessRoles, KeyEdits, Pattern, Permission};
 use crate::state::AccessValues;
 use crate::{MetaCommand, MetaState};
 
+/// Up to this many patterns of a permission are compared faster than they are looked up.
+const UNINDEXED_PATTERNS_MAX: usize = 8;
+/// The namespace under which the index has the patterns that can match several.
+const ANY_NAMESPACE: &str = "*";
+
 /// A key with the permissions and the admin role of its roles. It is never stored.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EffectiveKey(AccessKey);
+#[derive(Clone, Debug, Default)]
+pub struct EffectiveKey {
+    key: AccessKey,
+    /// Sorted. It is built on first use, because each core has all keys and few of them are in use.
+    index: OnceLock<Box<[IndexedPattern]>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct IndexedPattern {
+    bucket: Bucket,
+    /// Its position among the patterns of its permission.
+    position: u32,
+}
+
+/// A permission and the hash of a namespace. A collision only adds a pattern to compare.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Bucket(Permission, u32);
+
+impl Bucket {
+    fn of(permission: Permission, namespace: &str) -> Self {
+        Self(permission, BuildHasherDefault::<DefaultHasher>::new().hash_one(namespace) as u32)
+    }
+}
+
+impl PartialEq for EffectiveKey {
+    fn eq(&self, other: &Self) -> bool {
+        self.key == other.key
+    }
+}
+
+impl Eq for EffectiveKey {}
 
 impl Deref for EffectiveKey {
     type Target = AccessKey;
 
     fn deref(&self) -> &AccessKey {
-        &self.0
+        &self.key
     }
 }
 
@@ -23,7 +59,7 @@ impl EffectiveKey {
     pub(super) fn new(name: &str, mut key: AccessKey, roles: &AccessRoles) -> Self {
         let own = Vec::from_iter(roles.permissions_of(name));
         if own.is_empty() {
-            return Self(key);
+            return Self::of_merged(key);
         }
         let merged = |permission| {
             let of_roles = own.iter().flat_map(|it| it.all_patterns(permission));
@@ -34,7 +70,12 @@ impl EffectiveKey {
         [key.publish, key.subscribe, key.read_config, key.write_config, key.propose_config] =
             Permission::ALL.map(merged);
         key.power = own.iter().map(|it| it.may).chain([key.power()]).max();
-        Self(key)
+        Self::of_merged(key)
+    }
+
+    /// For a key that already has the permissions of its roles.
+    pub(super) fn of_merged(key: AccessKey) -> Self {
+        Self { key, index: OnceLock::new() }
     }
 
     /// Returns the key with this name.
@@ -87,8 +128,48 @@ impl EffectiveKey {
         edits
     }
 
-    pub(super) fn into_key(self) -> AccessKey {
-        self.0
+    /// Whether a pattern of a permission passes `test`. Patterns that cannot match in `namespace` may be skipped.
+    #[inline]
+    pub(super) fn has_pattern(
+        &self,
+        permission: Permission,
+        namespace: Option<&str>,
+        test: &impl Fn(&Pattern) -> bool,
+    ) -> bool {
+        let patterns = self.patterns(permission);
+        match namespace.filter(|_| patterns.len() > UNINDEXED_PATTERNS_MAX) {
+            Some(namespace) => self.has_indexed_pattern(permission, namespace, test),
+            None => patterns.iter().any(test),
+        }
+    }
+
+    fn has_indexed_pattern(
+        &self,
+        permission: Permission,
+        namespace: &str,
+        test: &dyn Fn(&Pattern) -> bool,
+    ) -> bool {
+        let (index, patterns) =
+            (self.index.get_or_init(|| self.build_index()), self.patterns(permission));
+        [namespace, ANY_NAMESPACE].into_iter().any(|namespace| {
+            let bucket = Bucket::of(permission, namespace);
+            let from = index[index.partition_point(|it| it.bucket < bucket)..].iter();
+            from.take_while(|it| it.bucket == bucket)
+                .any(|it| test(&patterns[it.position as usize]))
+        })
+    }
+
+    fn build_index(&self) -> Box<[IndexedPattern]> {
+        let mut index = Vec::new();
+        for permission in Permission::ALL {
+            for (pattern, position) in self.patterns(permission).iter().zip(0..) {
+                let namespace = pattern.namespace().filter(|it| !it.contains('*'));
+                let bucket = Bucket::of(permission, namespace.unwrap_or(ANY_NAMESPACE));
+                index.push(IndexedPattern { bucket, position });
+            }
+        }
+        index.sort_unstable();
+        index.into()
     }
 }
 
@@ -140,6 +221,28 @@ mod tests {
         assert!(!may_publish(&settings, "bob", "cart", "shop"));
         assert_eq!(EffectiveKey::find(&settings, "ann").unwrap().power(), AdminRole::Read);
         assert_eq!(AccessKey::find(&settings, "ann").unwrap().power(), AdminRole::Nothing);
+    }
+
+    #[test]
+    fn a_check_compares_only_the_patterns_that_can_match_in_its_namespace() {
+        let of_teams = (0..1_000).map(|it| Pattern::from(&*format!("cart#@#team-{it}")));
+        let publish = of_teams.chain(["pay", "mail#@#team-1*"].map(Pattern::from)).collect();
+        let key = AccessKey::new(publish, vec!["*".into()], AdminRole::Nothing, 1);
+        let key = EffectiveKey::of_merged(key);
+
+        for name in ["cart", "pay", "mail", "other"] {
+            for namespace in ["team-0", "team-17", "team-999", "team-1000", "*"] {
+                let covers = |it: &Pattern| it.covers_names([name, namespace, "G"]);
+                let compared = std::cell::Cell::new(0);
+                let is_allowed = key.has_pattern(Permission::Publish, Some(namespace), &|it| {
+                    compared.update(|count| count + 1);
+                    covers(it)
+                });
+
+                assert_eq!(is_allowed, key.publish.iter().any(covers), "{name} in {namespace}");
+                assert!(compared.get() <= 4, "{name} in {namespace}");
+            }
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rollcall_protocol::model::names::DataInfoId;
 
-use super::{ANONYMOUS, AccessKey, AdminRole, EffectiveKey, Pattern, Permission};
+use super::{ANONYMOUS, AdminRole, EffectiveKey, Pattern, Permission};
 use crate::MetaState;
 use crate::config_store::{ConfigCondition, ConfigKey, DEFAULT_NAMESPACE};
 
@@ -15,7 +15,7 @@ const ANY: &str = "*";
 ///
 /// A data core borrows the keys, so that a check touches no counter that other cores share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rights<K = Arc<AccessKey>> {
+pub struct Rights<K = Arc<EffectiveKey>> {
     keys: [Option<K>; 3],
     /// Whether the caller may use every config entry. Entries often hold passwords, so no admin role but
     /// the highest grants this.
@@ -28,12 +28,17 @@ pub struct Rights<K = Arc<AccessKey>> {
 impl Rights {
     /// The rights of the key with this name, or of a caller without one.
     pub fn find(settings: &MetaState, name: Option<&str>) -> Self {
-        let find = |name: &str| Some(Arc::new(EffectiveKey::find(settings, name)?.into_key()));
+        let find = |name: &str| EffectiveKey::find(settings, name).map(Arc::new);
         Self::of_keys([name, None], find)
+    }
+
+    /// The key that [`Self::find`] has found under its name.
+    pub fn named_key(&self) -> Option<&Arc<EffectiveKey>> {
+        self.keys[0].as_ref()
     }
 }
 
-impl Rights<&Arc<AccessKey>> {
+impl Rights<&Arc<EffectiveKey>> {
     /// The same rights, for work on another thread.
     pub fn to_shared(&self) -> Rights {
         let Self { keys, has_all_configs, is_read_only, lists_all } = *self;
@@ -41,13 +46,12 @@ impl Rights<&Arc<AccessKey>> {
     }
 }
 
-impl<K: AsRef<AccessKey>> Rights<K> {
+impl<K: AsRef<EffectiveKey>> Rights<K> {
     /// The rights of a caller who may use every config entry.
     pub fn all_configs() -> Self {
         Self { has_all_configs: true, ..Self::of_keys([None; 2], |_| None) }
     }
 
-    /// `find` returns a key with the permissions of its roles.
     #[inline]
     pub(super) fn of_keys(names: [Option<&str>; 2], find: impl Fn(&str) -> Option<K>) -> Self {
         let keys = [names[0].and_then(&find), names[1].and_then(&find), find(ANONYMOUS)];
@@ -70,13 +74,29 @@ impl<K: AsRef<AccessKey>> Rights<K> {
     /// Whether the caller has a permission for a service.
     #[inline]
     pub fn allows_service(&self, permission: Permission, service: &DataInfoId) -> bool {
-        self.patterns(permission).any(|it| it.covers(service))
+        self.has_pattern(permission, Some(service.instance_id()), &|it| it.covers(service))
     }
 
-    /// Whether the caller has a permission where its pattern passes `test`.
     #[inline]
-    fn allows_where(&self, permission: Permission, test: impl Fn(&Pattern) -> bool) -> bool {
-        let has = |permission| self.patterns(permission).any(&test);
+    fn has_pattern(
+        &self,
+        permission: Permission,
+        namespace: Option<&str>,
+        test: &impl Fn(&Pattern) -> bool,
+    ) -> bool {
+        self.keys.iter().flatten().any(|it| it.as_ref().has_pattern(permission, namespace, test))
+    }
+
+    /// Whether the caller has a permission where its pattern passes `test`. Only a pattern that can match in
+    /// `namespace` may pass it.
+    #[inline]
+    fn allows_where(
+        &self,
+        permission: Permission,
+        namespace: Option<&str>,
+        test: impl Fn(&Pattern) -> bool,
+    ) -> bool {
+        let has = |permission| self.has_pattern(permission, namespace, &test);
         match permission {
             Permission::Publish | Permission::Subscribe => has(permission),
             Permission::WriteConfig | Permission::ProposeConfig if self.is_read_only => false,
@@ -88,7 +108,7 @@ impl<K: AsRef<AccessKey>> Rights<K> {
 
     /// Whether the caller has a permission for some service or config entry.
     pub fn has_any(&self, permission: Permission) -> bool {
-        self.allows_where(permission, |_| true)
+        self.allows_where(permission, None, |_| true)
     }
 
     /// Whether the caller has a permission for a config entry.
@@ -100,14 +120,14 @@ impl<K: AsRef<AccessKey>> Rights<K> {
     /// Whether the caller has a permission for a name, a namespace and a group.
     #[inline]
     pub fn allows_names(&self, permission: Permission, names: [&str; 3]) -> bool {
-        self.allows_where(permission, |it| it.covers_names(names))
+        self.allows_where(permission, Some(names[1]), |it| it.covers_names(names))
     }
 
     /// Whether the caller has a permission for a name in the AI registry. Only `*` and a pattern that starts
     /// with `ai/` stand for those, so that one such as `a*` opens none.
     pub fn allows_ai(&self, permission: Permission, [name, namespace, group]: [&str; 3]) -> bool {
         let name = format!("ai/{name}");
-        self.allows_where(permission, |it| {
+        self.allows_where(permission, Some(namespace), |it| {
             (it.name() == ANY || it.name().starts_with("ai/"))
                 && it.covers_names([&name, namespace, group])
         })
@@ -115,12 +135,12 @@ impl<K: AsRef<AccessKey>> Rights<K> {
 
     /// Whether the caller has a permission for something that a namespace can hold.
     pub fn reaches(&self, permission: Permission, namespace: &str) -> bool {
-        self.allows_where(permission, |it| it.reaches_namespace(namespace))
+        self.allows_where(permission, Some(namespace), |it| it.reaches_namespace(namespace))
     }
 
     /// Whether one pattern matches every possible entry of a namespace, or of all namespaces.
     pub fn covers_all(&self, permission: Permission, namespace: Option<&str>) -> bool {
-        self.allows_where(permission, |it| it.covers_names([ANY, namespace.unwrap_or(ANY), ANY]))
+        self.allows_names(permission, [ANY, namespace.unwrap_or(ANY), ANY])
     }
 
     pub fn may_list(&self, key: &ConfigKey) -> bool {
@@ -168,10 +188,12 @@ impl<K: AsRef<AccessKey>> Rights<K> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::auth::AccessKey;
 
     fn of_writer(patterns: &str) -> Rights {
         let write_config = patterns.split(' ').map(Pattern::from).collect();
-        let key = Arc::new(AccessKey { write_config, ..AccessKey::default() });
+        let key = AccessKey { write_config, ..AccessKey::default() };
+        let key = Arc::new(EffectiveKey::of_merged(key));
         Rights::of_keys([Some("writer"), None], |it| (it == "writer").then(|| Arc::clone(&key)))
     }
 

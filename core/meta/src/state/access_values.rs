@@ -31,6 +31,11 @@ impl AccessValues {
         }
     }
 
+    /// Whether one is a copy of the other, and no key or role has changed in either since.
+    pub fn is_same_copy(&self, other: &Self) -> bool {
+        self.keys.is_same_copy(&other.keys) && Arc::ptr_eq(&self.roles, &other.roles)
+    }
+
     pub fn has_keys(&self) -> bool {
         self.key_count > 0
     }

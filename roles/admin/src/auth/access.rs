@@ -16,7 +16,7 @@ use rollcall_io::http::{OverTls, Preparation, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::closed::is_closed;
-use rollcall_meta_core::auth::{AccessKey, AdminRole, EffectiveKey, PasswordClaim, Rights};
+use rollcall_meta_core::auth::{AccessKey, AdminRole, PasswordClaim, Rights};
 use rollcall_protocol::message;
 use rollcall_protocol::nacos::credentials::is_issued_token;
 
@@ -231,7 +231,7 @@ fn authenticate(
         if is_operator_certificate(certificate) {
             return Some(CredentialCheck::Valid(by.with(AdminRole::Administer)));
         }
-        let key = EffectiveKey::find(meta_state, &certificate.name)?;
+        let key = Member::find(&certificate.name, true, meta_state)?.key;
         let uses_configs = [&key.read_config, &key.write_config, &key.propose_config]
             .iter()
             .any(|it| !it.is_empty());
@@ -318,9 +318,10 @@ fn identify(policy: &AccessPolicy, given: &str, meta_state: &MetaState) -> Optio
         return Some(AuthMethod::Token.with(AdminRole::Administer));
     }
     let (name, secret) = given.rsplit_once(':')?;
-    let key = EffectiveKey::find(meta_state, name)?;
+    let key = AccessKey::find(meta_state, name)?;
     key.match_secret(policy.root_secret.as_ref()?, name, secret, Clock::now().wall_ms)?;
-    Some(AuthMethod::Key(name.into()).with(key.power()))
+    let member = Member::find(name, false, meta_state)?;
+    Some(AuthMethod::Key(name.into()).with(member.key.power()))
 }
 
 fn grant(

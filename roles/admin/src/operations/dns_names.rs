@@ -8,11 +8,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use rollcall_core::access::Guard;
 use rollcall_core::limits;
 use rollcall_core::query::{DataInfoIdRow, DatumRow, Query};
 use rollcall_io::executor::rt;
-use rollcall_meta_core::auth::{AccessKeys, Permission};
+use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::centers::Center;
 use rollcall_protocol::dns::search::{NameMatch, NameMatcher, NameSearch};
 use rollcall_protocol::model::names::DataInfoId;
@@ -21,6 +20,7 @@ use rollcall_protocol::model::version::DatumVersion;
 use super::remote_names::RemoteNames;
 use crate::node::{AdminNode, QueryError};
 use crate::queries::gather::{deadline, for_each};
+use crate::queries::keys::current_guard;
 use crate::queries::peers::{ask, peer_queries};
 use crate::queries::scan::{Pacer, has_all_slots};
 
@@ -50,7 +50,7 @@ pub async fn resolve(
     if services.peek().is_none() {
         return Some(found);
     }
-    let (guard, mut matcher) = (guard_of(&*node), NameMatcher::new(&sought));
+    let (guard, mut matcher) = (current_guard(&node.meta(), false), NameMatcher::new(&sought));
     let pacer = Pacer::new(&*node);
     for service in services {
         if guard.allows(None, Permission::Subscribe, service) {
@@ -116,7 +116,7 @@ pub(crate) async fn resolve_local(
     node: &dyn AdminNode,
     sought: &[NameSearch],
 ) -> Result<Vec<NameMatch>, QueryError> {
-    let (guard, centers) = (guard_of(node), Center::for_failover(&node.meta()));
+    let (guard, centers) = (current_guard(&node.meta(), false), Center::for_failover(&node.meta()));
     let mut matcher = NameMatcher::new(sought);
     for_each_service(node, |id, has_publishers| {
         if !guard.allows(None, Permission::Subscribe, id) {
@@ -130,12 +130,6 @@ pub(crate) async fn resolve_local(
     })
     .await?;
     Ok(matcher.finish())
-}
-
-fn guard_of(node: &dyn AdminNode) -> Guard {
-    let mut keys = AccessKeys::new(None);
-    keys.reload(&node.meta());
-    Guard::new(keys)
 }
 
 /// Visits each service that this node stores, possibly twice, and tells whether DNS clients get publishers.

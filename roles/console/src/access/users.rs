@@ -2,6 +2,7 @@
 
 use maud::{Html, html};
 use rollcall_admin::operations::access::AccessError;
+use rollcall_admin::queries::keys::current_guard;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_meta_core::MetaState;
@@ -25,7 +26,8 @@ const ROLES: List = List::new("roles", "rolesOffset");
 pub async fn list(context: &PageContext<'_>) -> Result<Html, ApiError> {
     await_change(context).await?;
     let meta_state = context.node.meta();
-    let names: Vec<_> = AccessKey::all(&meta_state).into_keys().collect();
+    let guard = current_guard(&meta_state, false);
+    let names = guard.keys().names();
     let count = names.len();
     let table = USERS.show(context, names, ToString::to_string, |shown| html! { div.wide { table {
         thead { tr { @for title in ["access.name", "common.roles", "common.admin_role", "access.credential"] { th scope="col" { (text(title)) } } } }

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use rollcall_base::http::params::canonical;
 use rollcall_base::text::printable::printable;
 use rollcall_core::access::cut_offs::{AccessLoss, ClientAccess, KeyPlan, key_names};
-use rollcall_core::access::{Guard, KeyChange, Revocation};
+use rollcall_core::access::{KeyChange, Revocation};
 use rollcall_core::limits;
 use rollcall_core::persistent::unlisted_by;
 use rollcall_core::query::{
     ConfiguratorRow, Query, RegistrationRow, Selection, SharedPublisher, SubscriberRow,
 };
 use rollcall_meta_core::MetaState;
-use rollcall_meta_core::auth::{AccessKeys, KeyEdits};
+use rollcall_meta_core::auth::KeyEdits;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::message;
 use rollcall_protocol::message::{Message, ToMessage};
@@ -25,6 +25,7 @@ use super::{SurveyResults, this_node};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::Survey;
 use crate::queries::gather::for_each;
+use crate::queries::keys::current_guard;
 use crate::queries::peers::{ask_all, peer_queries};
 
 peer_queries! {
@@ -127,12 +128,8 @@ impl CutOffs {
     }
 
     fn add_persistent(&mut self, meta: &MetaState, edits: KeyEdits, requires_keys: bool) {
-        // No credential is verified, so the root secret is not needed.
-        let mut keys =
-            if requires_keys { AccessKeys::required(None) } else { AccessKeys::new(None) };
-        keys.reload(meta);
         let plan = KeyPlan::new(edits);
-        let change = plan.prepare(&Guard::new(keys));
+        let change = plan.prepare(&current_guard(meta, requires_keys));
         for (stored, author) in unlisted_by(change, meta) {
             self.count = self.count.saturating_add(1);
             self.name(CutOff {
@@ -272,6 +269,8 @@ async fn check_bolt(
 
 #[cfg(test)]
 mod tests {
+    use rollcall_core::access::Guard;
+
     use super::*;
 
     #[test]
