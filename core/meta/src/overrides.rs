@@ -57,14 +57,26 @@ pub fn target(stored: &DataInfoId) -> Option<(DataInfoId, InstanceAddress)> {
     (id(&service, &address) == *stored).then_some((service, address))
 }
 
-/// Iterates over all overrides, in no meaningful order.
-pub fn all_overrides(
-    settings: &MetaState,
-) -> impl Iterator<Item = (DataInfoId, InstanceAddress, Override)> {
-    settings.values_in(STORE_GROUP).filter_map(|(id, value)| {
-        let (service, address) = target(id)?;
-        Some((service, address, Override::parse(value)?))
+/// The ids of all overrides, by service name and address.
+pub fn sorted_ids(settings: &MetaState) -> &[DataInfoId] {
+    settings.listing_of(STORE_GROUP, || {
+        let valid = settings.values_in(STORE_GROUP).filter_map(|(id, value)| {
+            let (service, address) = target(id)?;
+            Override::parse(value).map(|_| (service.to_string(), address, id))
+        });
+        let mut all = Vec::from_iter(valid);
+        all.sort_unstable();
+        all.into_iter().map(|(.., id)| id.clone()).collect()
     })
+}
+
+/// Returns the service, the address and the override that are stored under an id.
+pub fn find(
+    settings: &MetaState,
+    id: &DataInfoId,
+) -> Option<(DataInfoId, InstanceAddress, Override)> {
+    let (service, address) = target(id)?;
+    Some((service, address, Override::parse(settings.value(id)?)?))
 }
 
 /// Returns the command that stores `next` under `id`, or `None` if it is stored already. The

@@ -11,7 +11,7 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::MetaState;
-use rollcall_meta_core::overrides::{Author, EffectiveInstance, Override};
+use rollcall_meta_core::overrides::{self, Author, EffectiveInstance};
 use rollcall_protocol::instance_text::InstanceAddress;
 use rollcall_protocol::model::names::DataInfoId;
 
@@ -271,16 +271,18 @@ pub(super) fn overrides_pane(
 ) -> Result<Html, ApiError> {
     let all = api::sorted_overrides(meta_state, context.node.scope());
     let count = all.len();
-    let row_text = |(service, address, _): &(DataInfoId, InstanceAddress, Override)| {
-        format!("{service} {address}")
+    let row_text = |id: &&DataInfoId| {
+        let target = overrides::target(id);
+        target.map(|(service, address)| format!("{service} {address}")).unwrap_or_default()
     };
-    let content = OVERRIDES.show(context, all, row_text, |shown| {
+    let content = OVERRIDES.show(context, all, row_text, |ids| {
+        let shown = Vec::from_iter(ids.iter().filter_map(|id| overrides::find(meta_state, id)));
         html! { div.wide { table {
             thead { tr {
                 th scope="col" { (text("common.service")) } th scope="col" { (text("common.address")) } th scope="col" { (text("instances.override")) }
                 @if context.user.may_operate { th scope="col" { span.unseen { (text("common.actions")) } } }
             } }
-            tbody { @for (service, address, stored) in shown { tr {
+            tbody { @for (service, address, stored) in &shown { tr {
                 th scope="row" { a href=(parts::service_link(service)) { (parts::name(service.data_id())) } (parts::scope_badges(context, service)) }
                 td { (address) }
                 td.metadata { @for entry in stored.entries() { div {

@@ -4,12 +4,12 @@ use std::net::IpAddr;
 
 use maud::{Html, html};
 use rollcall_admin::operations::audit::recent_changes;
+use rollcall_admin::queries::keys::current_guard;
 use rollcall_base::admin_api::settings::CenterList;
 use rollcall_base::http::reply::ApiError;
-use rollcall_meta_core::auth::{ANONYMOUS, EffectiveKey, closed, is_access_id};
+use rollcall_meta_core::auth::{ANONYMOUS, closed};
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::cluster_settings::is_record;
-use rollcall_meta_core::overrides::is_override_id;
 use rollcall_meta_core::state::{OffSince, Quota, is_reserved};
 use rollcall_meta_core::{Blacklist, MetaState, Switch};
 use rollcall_protocol::model::names::DataInfoId;
@@ -126,23 +126,24 @@ fn blacklist(context: &PageContext<'_>, blacklist: &Blacklist) -> Result<Html, A
 }
 
 fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Html, ApiError> {
-    let keys = EffectiveKey::all(meta_state);
+    let guard = current_guard(meta_state, false);
+    let keys = guard.keys();
     let is_open = !closed::is_closed(meta_state) && !context.requires_keys;
-    let anonymous = keys.get(ANONYMOUS);
-    let rows = Vec::from_iter(&keys);
+    let anonymous = keys.find(ANONYMOUS);
+    let rows = keys.names();
     let (shown, links) = KEYS.page(context, &rows)?;
     let content = html! {
         @if is_open { p.notice { (text("operators.open")) } }
         @if anonymous.is_some_and(|key| key.has_permissions()) {
             p.notice { (sentence!("operators.anonymous", key = ANONYMOUS)) }
         }
-        @if keys.is_empty() { p.none { (text("operators.no_keys")) } } @else { div.wide id=[(shown.len() < rows.len()).then_some(KEYS.name)] { table.dense {
+        @if rows.is_empty() { p.none { (text("operators.no_keys")) } } @else { div.wide id=[(shown.len() < rows.len()).then_some(KEYS.name)] { table.dense {
             thead { tr {
                 th scope="col" { (text("connections.key")) } th scope="col" { (text("operators.may_publish")) } th scope="col" { (text("operators.may_subscribe")) }
                 th scope="col" { (text("operators.may_read")) } th scope="col" { (text("operators.may_write")) } th scope="col" { (text("common.may_propose_config")) }
                 th scope="col" { (text("common.admin_role")) }
             } }
-            tbody { @for (name, key) in shown { tr {
+            tbody { @for (name, key) in shown.iter().filter_map(|name| Some((name, keys.find(name)?))) { tr {
                 th scope="row" { (name) }
                 td data-before=(text("operators.publishes")) { @for pattern in &key.publish { code { (translated(pattern)) } " " } }
                 td data-before=(text("operators.subscribes")) { @for pattern in &key.subscribe { code { (translated(pattern)) } " " } }
@@ -154,7 +155,7 @@ fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Html, ApiEr
         } } }
         (links)
     };
-    Ok(pane(text("operators.keys"), Some(keys.len()), &content))
+    Ok(pane(text("operators.keys"), Some(rows.len()), &content))
 }
 
 fn centers(list: &CenterList) -> Html {
@@ -199,25 +200,38 @@ fn center_state(state: &'static str) -> &'static str {
     }
 }
 
-/// Whether another section of the page shows this value.
-fn is_shown_elsewhere(id: &DataInfoId) -> bool {
-    is_access_id(id)
-        || Center::is_center_id(id)
-        || is_override_id(id)
-        || is_reserved(id)
-        || *id == closed::record_id()
+/// The values that no other section of the page shows, in id order. The operators' own data is last.
+fn other_values(meta_state: &MetaState) -> Vec<&DataInfoId> {
+    let closed = closed::record_id();
+    let is_shown = |id: &&DataInfoId| {
+        !(Center::is_center_id(id) || is_reserved(id) || **id == closed || is_record(id))
+    };
+    let (mut values, mut data) = (Vec::new(), Vec::new());
+    for ids in meta_state.ids_by_group() {
+        // The quotas with the most values consist of whole groups.
+        match ids.first().map(Quota::of) {
+            None | Some(Quota::Keys | Quota::Overrides) => {}
+            Some(Quota::Instances | Quota::Services | Quota::Namespaces) => values.extend(ids),
+            Some(Quota::Records | Quota::Data) => {
+                for id in ids.iter().filter(is_shown) {
+                    if Quota::of(id) == Quota::Data { data.push(id) } else { values.push(id) }
+                }
+            }
+        }
+    }
+    // A stable sort only merges the groups, each of which is in order.
+    values.sort();
+    data.sort();
+    values.extend(data);
+    values
 }
 
 fn provided(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Html, ApiError> {
-    let values = meta_state.all_provided();
-    let values = values.filter_map(|(id, provided)| Some((id, provided.value.as_deref()?)));
-    let mut values: Vec<_> =
-        values.filter(|(id, _)| !is_shown_elsewhere(id) && !is_record(id)).collect();
-    values.sort_by_key(|(id, _)| Quota::of(id) != Quota::Data);
+    let values = other_values(meta_state);
     let count = values.len();
-    let searched = |(id, _): &(&DataInfoId, &str)| id.to_string();
-    let content = VALUES.show(context, values, searched, |shown| {
-        html! { @for (id, value) in shown { details {
+    let content = VALUES.show(context, values, ToString::to_string, |shown| {
+        html! { @for id in shown { details {
+            @let value = meta_state.value(id).unwrap_or_default();
             @let start: String = value.chars().take(VALUE_CHARS_MAX).collect();
             summary { (id.data_id()) (parts::scope_badges(context, id)) span.soft { " " (figures::bytes(value.len() as u64)) } }
             pre { (start) @if start.len() < value.len() { span.soft { (sentence!("operators.more", size = figures::bytes((value.len() - start.len()) as u64))) } } }

@@ -43,10 +43,12 @@ pub fn effective_instances<'a>(
     service: &'a DataInfoId,
     publisher: &'a Publisher,
 ) -> impl Iterator<Item = EffectiveInstance> {
+    let has_overrides = settings.count_in(super::STORE_GROUP) > 0;
     publisher.boxes.texts().flatten().filter_map(move |text| {
         let published = text.to_string_lossy().into_owned();
         let address = InstanceAddress::of_text(&published)?;
-        let stored = Override::load(settings, &super::id(service, &address));
+        let load = || Override::load(settings, &super::id(service, &address));
+        let stored = if has_overrides { load() } else { Override::default() };
         let entry = stored.applying_to(Scope::of_publisher(publisher));
         let edited = entry.and_then(|it| it.edits.apply(&text.utf16().collect::<Vec<_>>(), true));
         let value = edited.map_or_else(|| published.clone(), |it| String::from_utf16_lossy(&it));

@@ -506,3 +506,29 @@ fn an_early_update_gives_a_key_no_influence_on_the_override_of_an_operator() {
         assert_eq!(shop.shown("a"), OFFLINE, "{lifted:?}");
     }
 }
+
+#[test]
+fn the_sorted_ids_follow_every_change_and_skip_invalid_values() {
+    let mut stored = Override::default();
+    stored.insert(Entry::new(Scope::All, Author::Operator));
+    let ids = [("cart", "10.0.0.9:80"), ("cart", "10.0.0.10:80"), ("shop", "10.0.0.1:80")]
+        .map(|(name, address)| id(&DataInfoId::new(name, "", ""), &address.parse().unwrap()));
+    let put = |index: usize, version, value| MetaCommand::Put {
+        data_info_id: ids[index].clone(),
+        version,
+        value,
+    };
+    let mut settings = MetaState::default();
+    for (command, expected) in [
+        (put(2, 1, stored.value()), vec![2]),
+        (put(0, 1, stored.value()), vec![0, 2]),
+        (put(1, 1, stored.value()), vec![0, 1, 2]),
+        (put(0, 2, "any text".into()), vec![1, 2]),
+        (MetaCommand::Remove { data_info_id: ids[2].clone(), version: 1 }, vec![1]),
+    ] {
+        settings.apply(command).unwrap();
+
+        assert!(sorted_ids(&settings).iter().eq(expected.iter().map(|&it| &ids[it])));
+        assert!(std::ptr::eq(sorted_ids(&settings), sorted_ids(&settings)));
+    }
+}

@@ -20,12 +20,20 @@ pub(super) struct GroupIndex(OnceLock<Box<Groups>>);
 
 #[derive(Clone, Default)]
 struct Groups {
-    /// Without removals.
-    ids: BTreeMap<Box<str>, BTreeSet<DataInfoId>>,
+    /// None is empty.
+    by_name: BTreeMap<Box<str>, Group>,
     usage: [QuotaUsage; Quota::ALL.len()],
     /// The persistent instances by the hash of their address. Only the start of a range has no id.
     addresses: BTreeSet<(u64, Option<DataInfoId>)>,
     access: AccessValues,
+}
+
+#[derive(Clone, Default)]
+struct Group {
+    /// Without removals.
+    ids: BTreeSet<DataInfoId>,
+    /// The result of [`MetaState::listing_of`]. A change only drops it, because few replicas are ever listed.
+    listing: OnceLock<Box<[DataInfoId]>>,
 }
 
 /// What is stored of one kind.
@@ -94,7 +102,9 @@ impl Groups {
         usage.values.count += 1;
         usage.values.bytes += value.len();
         usage.id_bytes += id.len();
-        self.ids.entry(id.group().into()).or_default().insert(id.clone());
+        let group = self.by_name.entry(id.group().into()).or_default();
+        group.ids.insert(id.clone());
+        group.listing.take();
         if id.group() == PersistentInstance::STORAGE_GROUP {
             self.addresses.insert((PersistentInstance::address_hash(id), Some(id.clone())));
         }
@@ -110,11 +120,12 @@ impl Groups {
         usage.values.count -= 1;
         usage.values.bytes -= value.len();
         usage.id_bytes -= id.len();
-        if let Some(ids) = self.ids.get_mut(id.group())
-            && ids.remove(id)
-            && ids.is_empty()
-        {
-            self.ids.remove(id.group());
+        if let Some(group) = self.by_name.get_mut(id.group()) {
+            group.ids.remove(id);
+            group.listing.take();
+            if group.ids.is_empty() {
+                self.by_name.remove(id.group());
+            }
         }
         if id.group() == PersistentInstance::STORAGE_GROUP {
             self.addresses.remove(&(PersistentInstance::address_hash(id), Some(id.clone())));
@@ -148,8 +159,31 @@ impl MetaState {
         group: &str,
         start: Bound<&DataInfoId>,
     ) -> impl Iterator<Item = &'a DataInfoId> + use<'a> {
-        let ids = self.index().ids.get(group);
-        ids.map(|ids| ids.range((start, Bound::Unbounded))).unwrap_or_default()
+        let group = self.index().by_name.get(group);
+        group.map(|it| it.ids.range((start, Bound::Unbounded))).unwrap_or_default()
+    }
+
+    /// The number of values in one group.
+    pub fn count_in(&self, group: &str) -> usize {
+        self.index().by_name.get(group).map_or(0, |it| it.ids.len())
+    }
+
+    /// The ids of the values of each group.
+    pub fn ids_by_group(&self) -> impl Iterator<Item = &BTreeSet<DataInfoId>> {
+        self.index().by_name.values().map(|it| &it.ids)
+    }
+
+    /// The ids that `list` selects from a group, in its order. It runs again only after a change in that
+    /// group, so it must depend on nothing else, and a group can have only one such function.
+    pub(crate) fn listing_of(
+        &self,
+        group: &str,
+        list: impl FnOnce() -> Box<[DataInfoId]>,
+    ) -> &[DataInfoId] {
+        match self.index().by_name.get(group) {
+            Some(group) => group.listing.get_or_init(list),
+            None => &[],
+        }
     }
 
     /// The ids whose values are not the same in another state. It takes one pass over both.

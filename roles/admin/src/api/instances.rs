@@ -11,7 +11,7 @@ use rollcall_core::access::{Caller, Protocol};
 use rollcall_io::http::HttpResponse;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::auth::AdminRole;
-use rollcall_meta_core::overrides::{Author, Override, OverrideChange, all_overrides};
+use rollcall_meta_core::overrides::{self as stored_overrides, Author, OverrideChange};
 use rollcall_protocol::instance_text::InstanceAddress;
 use rollcall_protocol::message;
 use rollcall_protocol::model::names::DataInfoId;
@@ -78,15 +78,17 @@ pub async fn list_remote(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
     Ok(reply::json(&FailoverList { failovers: failovers.collect() }))
 }
 
-/// All overrides in a scope, by service name and address.
-pub fn sorted_overrides(
-    meta: &MetaState,
+/// The ids of all overrides in a scope, by service name and address.
+pub fn sorted_overrides<'a>(
+    meta: &'a MetaState,
     scope: Option<&Arc<ServiceScope>>,
-) -> Vec<(DataInfoId, InstanceAddress, Override)> {
-    let visible =
-        all_overrides(meta).filter(|(id, ..)| scope.is_none_or(|it| it.sees_addresses(id)));
-    let mut all: Vec<_> = visible.collect();
-    all.sort_by_cached_key(|(service, address, _)| (service.to_string(), address.clone()));
+) -> Vec<&'a DataInfoId> {
+    let mut all = Vec::from_iter(stored_overrides::sorted_ids(meta));
+    if let Some(scope) = scope {
+        all.retain(|id| {
+            stored_overrides::target(id).is_some_and(|(it, _)| scope.sees_addresses(&it))
+        });
+    }
     all
 }
 
@@ -99,7 +101,10 @@ pub async fn list_overrides(
     let named = params.raw("service").map(|_| service(params)).transpose()?;
     let (instance_id, group) = (params.instance_id()?, params.group()?);
     let mut rows = Vec::new();
-    for (service, address, stored) in sorted_overrides(&node.meta(), node.scope()) {
+    let meta = node.meta();
+    let ids = sorted_overrides(&meta, node.scope());
+    for (service, address, stored) in ids.iter().filter_map(|id| stored_overrides::find(&meta, id))
+    {
         let is_in_scope = ["", service.instance_id()].contains(&instance_id)
             && ["", service.group()].contains(&group);
         if !named.as_ref().map_or(is_in_scope, |it| *it == service) {

@@ -1,6 +1,7 @@
 //! The section of a service's page that filters its instances and lists them by address.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use maud::{Html, html};
 use rollcall_admin::operations::overrides;
@@ -12,6 +13,7 @@ use rollcall_meta_core::overrides::{EffectiveInstance, effective_instances};
 use rollcall_protocol::instance_text::InstanceAddress;
 use rollcall_protocol::message;
 use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::Publisher;
 use rollcall_protocol::refusal::RefusalKind;
 
 use super::{INSTANCES, STATE, Target, health_badge, state_badges};
@@ -39,11 +41,12 @@ fn is_serving(it: &EffectiveInstance) -> bool {
     it.instance.enabled && it.instance.healthy
 }
 
-/// What is kept of a matching instance. Its metadata can be much larger.
+/// What is kept of a matching instance. Only those of one page are decoded again and rendered.
 struct Row {
     address: InstanceAddress,
-    is_enabled: bool,
-    cells: Html,
+    publisher: Arc<Publisher>,
+    /// Its position among the publisher's instances.
+    position: usize,
 }
 
 #[derive(Default)]
@@ -74,6 +77,9 @@ pub(crate) async fn section(
         }
     };
     let (shown, links) = INSTANCES.page(context, &found.rows)?;
+    let settings = context.node.meta();
+    let decode =
+        |row: &Row| effective_instances(&settings, service, &row.publisher).nth(row.position);
     Ok(html! { @if found.total > 0 { section #instances {
         h2 { (text("instances.title")) " " span.soft { (sentence!("instances.serving", serving = figures::count(found.serving), all = figures::count(found.total))) } }
         div.filters {
@@ -90,12 +96,14 @@ pub(crate) async fn section(
                 th.number scope="col" { (text("instances.weight")) } th scope="col" { (text("instances.metadata")) }
                 @if context.may_change(service) { th scope="col" { span.unseen { (text("common.actions")) } } }
             } }
-            tbody { @for Row { address, is_enabled, cells } in shown { tr {
+            tbody { @for it in shown.iter().filter_map(decode) { tr {
+                @let address = &it.address;
                 @let target = Target { context, service, address };
                 th scope="row" { (address) }
-                (cells)
+                td { (health_badge(&it)) }
+                (cells(&target, &it))
                 @if context.may_change(service) { td.actions {
-                    (target.state_action(*is_enabled)) " "
+                    (target.state_action(it.instance.enabled)) " "
                     a href=(target.link(INSTANCE)) { (text("common.edit")) span.unseen { " " (address) } }
                 } }
             } } }
@@ -123,7 +131,12 @@ async fn find(
     for slice in publishers.chunks(limits::QUERY_ROWS_MAX) {
         node.yield_now().await;
         let settings = node.meta();
-        for it in slice.iter().flat_map(|it| effective_instances(&settings, service, it)) {
+        let instances = slice.iter().flat_map(|publisher| {
+            effective_instances(&settings, service, publisher)
+                .enumerate()
+                .map(move |it| (publisher, it))
+        });
+        for (publisher, (position, it)) in instances {
             found.total += 1;
             found.serving += u64::from(is_serving(&it));
             if !words.iter().all(|word| matches(&it, word)) {
@@ -133,13 +146,11 @@ async fn find(
                 *count += u64::from(has_state(&it));
             }
             if has_state(&it) {
-                let cells = html! { td { (health_badge(&it)) } (cells(&Target { context, service, address: &it.address }, &it)) };
-                let cells = cells.into_string();
-                budget.add(cells.len())?;
+                budget.add(it.published.len())?;
                 found.rows.push(Row {
                     address: it.address,
-                    is_enabled: it.instance.enabled,
-                    cells: Html::from_already_escaped(cells),
+                    publisher: Arc::clone(publisher),
+                    position,
                 });
             }
         }

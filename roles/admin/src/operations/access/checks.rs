@@ -1,7 +1,5 @@
 //! The reasons to refuse a change of keys or roles that are the same for every kind of change.
 
-use std::ops::Bound;
-
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
@@ -73,7 +71,7 @@ pub(crate) async fn obstacle(
         }
     }
     let limit = limits::ACCESS_KEYS_MAX;
-    let is_full = node.meta().ids_in(AccessKey::id("").group(), Bound::Unbounded).count() >= limit;
+    let is_full = node.meta().count_in(AccessKey::id("").group()) >= limit;
     Ok(is_full.then(|| message!("key_limit", "the limit of {limit} access keys is reached", limit)))
 }
 
