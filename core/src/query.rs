@@ -4,6 +4,7 @@
 //! The HTTP server holds no registry state. It sends a query to one core or to all, and merges the
 //! results. Results come in pages, so a large query never keeps a core from its clients for long.
 
+pub mod address;
 pub mod centers;
 pub mod names;
 mod page_builder;
@@ -27,6 +28,7 @@ use serde::{Deserialize, Serialize};
 use crate::access::cut_offs::{ClientAccess, KeyPlan};
 use crate::config_store::{ListenSelection, ListenSlice, ListenerId, ListenerQuery};
 
+use address::AddressSearch;
 pub(crate) use page_builder::{PageBuilder, RowSize};
 use topic::TopicKey;
 
@@ -198,6 +200,8 @@ pub enum Selection {
     /// The rows of the connections from these addresses. The tables are scanned once, however many
     /// addresses there are.
     Connections(Arc<BTreeSet<SocketAddr>>),
+    /// The rows of the clients at an address, and the publishers whose values name it.
+    Address(Arc<AddressSearch>),
 }
 
 impl Selection {
@@ -206,6 +210,7 @@ impl Selection {
         match self {
             Self::All | Self::DataInfoId(_) => true,
             Self::Connections(peers) => peers.contains(&peer),
+            Self::Address(search) => search.matches_client(peer),
         }
     }
 }
@@ -264,8 +269,8 @@ impl PageCursor {
     }
 }
 
-/// One page of rows: at most `limits::QUERY_ROWS_MAX`, with at most `limits::QUERY_SLICE_BYTES_MAX`
-/// of text plus one row.
+/// One page of rows, with at most `limits::QUERY_SLICE_BYTES_MAX` of text plus one row. It has at most
+/// `limits::QUERY_ROWS_MAX` rows, or `limits::QUERY_SCAN_ENTRIES_MAX` datums or topics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResultPage<T> {
     /// The rows. Can be empty although more pages follow, if the core scanned many rows that did

@@ -51,7 +51,7 @@ impl Data {
             Query::StoredPublishers { selection, after } => {
                 QueryResult::Publishers(match selection {
                     Selection::DataInfoId(wanted) => publishers_of(datums, wanted, after),
-                    Selection::All | Selection::Connections(_) => {
+                    Selection::All | Selection::Connections(_) | Selection::Address(_) => {
                         stored_publishers(datums, selection, after)
                     }
                 })
@@ -193,8 +193,7 @@ fn publishers_of(
     let mut page = PageBuilder::default();
     let datum = datums.get(id);
     let stopped = datum.map(|datum| {
-        let all = |_: &Publisher| true;
-        collect_publishers(id, datum, resume_point(after), all, &mut page)
+        collect_publishers(id, datum, resume_point(after), &Selection::All, &mut page)
     });
     match stopped {
         None | Some(Ok(())) => page.finish(None),
@@ -223,9 +222,7 @@ fn stored_publishers(
         let Some((id, datum)) = entry else {
             continue;
         };
-        let matches = |publisher: &Publisher| of.includes_peer(publisher.address.into());
-        if let Err(last_returned) = collect_publishers(id, datum, resume_after, matches, &mut page)
-        {
+        if let Err(last_returned) = collect_publishers(id, datum, resume_after, of, &mut page) {
             return page.finish(Some(PageCursor::Datum { position: index, after: last_returned }));
         }
     }
@@ -255,7 +252,7 @@ fn collect_publishers(
     id: &DataInfoId,
     datum: &Datum,
     resume_after: Option<&(Name, RegisterId)>,
-    matches: impl Fn(&Publisher) -> bool,
+    of: &Selection,
     page: &mut PageBuilder<SharedPublisher>,
 ) -> Result<(), Option<(Name, RegisterId)>> {
     let mut last: Option<&Publisher> = None;
@@ -266,12 +263,7 @@ fn collect_publishers(
             return Err(last_returned.or_else(|| resume_after.cloned()));
         }
         page.count_scanned();
-        if matches(publisher) {
-            page.add(SharedPublisher {
-                data_info_id: id.clone(),
-                publisher: Arc::clone(publisher),
-            });
-        }
+        page.add_selected(of, id, publisher);
         last = Some(publisher);
     }
     Ok(())

@@ -1,8 +1,13 @@
 //! Builds one page of a query result, and limits both its size and the work of finding its rows.
 
+use std::sync::Arc;
+
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::Publisher;
+
 use super::{
     ConfiguratorRow, ConnectionRow, DataInfoIdRow, DatumRow, PageCursor, RegistrationRow,
-    ResultPage, SharedPublisher, SubscribedRow, SubscriberRow,
+    ResultPage, Selection, SharedPublisher, SubscribedRow, SubscriberRow,
 };
 use crate::limits;
 
@@ -25,7 +30,7 @@ impl<T> Default for PageBuilder<T> {
 
 impl<T: RowSize> PageBuilder<T> {
     pub(crate) fn is_full(&self) -> bool {
-        self.rows.len() >= limits::QUERY_ROWS_MAX
+        self.rows.len() >= T::ROWS_MAX
             || self.bytes >= limits::QUERY_SLICE_BYTES_MAX
             || self.scanned >= limits::QUERY_SCAN_ENTRIES_MAX
     }
@@ -47,8 +52,36 @@ impl<T: RowSize> PageBuilder<T> {
     }
 }
 
+impl PageBuilder<SharedPublisher> {
+    /// Adds a publisher if the selection admits it.
+    pub(crate) fn add_selected(
+        &mut self,
+        of: &Selection,
+        id: &DataInfoId,
+        publisher: &Arc<Publisher>,
+    ) {
+        let is_selected = match of {
+            Selection::Address(search) => {
+                // Values that are only searched take time too.
+                self.bytes += publisher.boxes.bytes().len();
+                search.matches_publisher(publisher)
+            }
+            _ => of.includes_peer(publisher.address.into()),
+        };
+        if is_selected {
+            self.add(SharedPublisher {
+                data_info_id: id.clone(),
+                publisher: Arc::clone(publisher),
+            });
+        }
+    }
+}
+
 /// The size of a row, for the byte limit of a page.
 pub(crate) trait RowSize {
+    /// The rows of one page. For a row of an id and a few numbers, the other limits of a page suffice.
+    const ROWS_MAX: usize = limits::QUERY_ROWS_MAX;
+
     /// The approximate number of bytes of text.
     fn bytes(&self) -> usize;
 }
@@ -75,6 +108,8 @@ impl RowSize for SubscriberRow {
 }
 
 impl RowSize for SubscribedRow {
+    const ROWS_MAX: usize = limits::QUERY_SCAN_ENTRIES_MAX;
+
     fn bytes(&self) -> usize {
         self.data_info_id.len()
     }
@@ -93,6 +128,8 @@ impl RowSize for DataInfoIdRow {
 }
 
 impl RowSize for DatumRow {
+    const ROWS_MAX: usize = limits::QUERY_SCAN_ENTRIES_MAX;
+
     fn bytes(&self) -> usize {
         self.data_info_id.len()
     }

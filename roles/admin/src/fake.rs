@@ -336,8 +336,10 @@ impl FakeNode {
             Query::Listed { data_info_id, .. } => listed(core, &data_info_id),
             Query::Publishers { selection: services, after }
             | Query::StoredPublishers { selection: services, after } => {
-                let rows =
-                    self.slice(&core.publishers, after, |row| is_of(&services, &row.registration));
+                let rows = self.slice(&core.publishers, after, |row| match &services {
+                    Selection::Address(search) => search.matches_publisher(&held(row).publisher),
+                    other => is_of(other, &row.registration),
+                });
                 QueryResult::Publishers(ResultPage {
                     rows: rows.rows.iter().map(held).collect(),
                     next: rows.next,
@@ -499,6 +501,7 @@ fn is_of(of: &Selection, row: &RegistrationRow) -> bool {
         Selection::All => true,
         Selection::DataInfoId(id) => row.data_info_id == *id,
         Selection::Connections(addresses) => addresses.contains(&row.address),
+        Selection::Address(search) => search.matches_client(row.address),
     }
 }
 

@@ -31,8 +31,9 @@ const HEALTH_LABELS: [(HealthFilter, &str); 3] = [
 pub async fn page(context: &PageContext<'_>) -> Result<Html, ApiError> {
     let search = ServiceSearch::from_params(context.params)?;
     let mut listing = ServiceListing::find(context.node, &search).await?;
-    let (shown, links) = SERVICES.page(context, &listing.services)?;
-    let mut shown = shown.to_vec();
+    let (positions, links) = SERVICES.range(context, listing.count())?;
+    let shown = listing.sorted(context.node, &search, positions).await;
+    let mut shown = Vec::from_iter(shown.into_iter().cloned());
     if !search.needs_health() {
         count_instances(context.node, &mut shown, &mut listing.silent).await?;
     }

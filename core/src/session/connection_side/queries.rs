@@ -243,7 +243,7 @@ impl ConnectionQueries<'_> {
 fn includes_service(selection: &Selection, key: &TopicKey) -> bool {
     match selection {
         Selection::DataInfoId(wanted) => key.data_info_id == *wanted,
-        Selection::All | Selection::Connections(_) => true,
+        Selection::All | Selection::Connections(_) | Selection::Address(_) => true,
     }
 }
 

@@ -97,11 +97,8 @@ impl<'a> ServiceQueries<'a> {
                 return Some(PageCursor::Service { data_info_id: id.clone(), position });
             }
             page.count_scanned();
-            if let Some(publisher) = publisher.filter(|it| of.includes_peer(it.address.into())) {
-                page.add(SharedPublisher {
-                    data_info_id: id.clone(),
-                    publisher: Arc::clone(publisher),
-                });
+            if let Some(publisher) = publisher {
+                page.add_selected(of, id, publisher);
             }
         }
         None

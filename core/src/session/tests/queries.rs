@@ -8,6 +8,7 @@ use rollcall_protocol::model::names::ConnectId;
 
 use super::node::{TestSessionNode, ZONE, service};
 use crate::limits;
+use crate::query::address::AddressSearch;
 use crate::query::{
     AdminCommand, CoreCounts, DataInfoIdRow, PageCursor, Query, QueryResult, ResultPage, Selection,
     SharedPublisher,
@@ -237,6 +238,29 @@ fn selecting_many_connections_takes_one_scan() {
 }
 
 #[test]
+fn a_search_by_address_returns_only_its_rows_and_reads_a_limited_size_for_each_page() {
+    let padding = "x".repeat(limits::QUERY_SLICE_BYTES_MAX / 2);
+    for listing in LISTINGS {
+        let mut node = TestSessionNode::new(1);
+        let client = node.open(0);
+        for number in 0..6 {
+            let text = format!("198.18.0.{number}:80?a={padding}");
+            node.publish(client, &format!("service-{number}"), 1, &text);
+        }
+        let peer = node.session(0).peer(client).expect("a connection").to_string();
+
+        for (search, count) in [("198.18.0.3", 1), ("198.18.0.3:81", 0), (&*peer, 6)] {
+            let of = Selection::Address(Arc::new(AddressSearch::new(search)));
+            let query = |after| listing(of.clone(), after);
+            let returned = fetch_pages(&mut node, query, publishers, |_, _| {});
+
+            assert_eq!(names(&returned).len(), count, "{search}");
+            assert!(returned.len() >= 3, "{search}");
+        }
+    }
+}
+
+#[test]
 fn a_page_ends_with_the_row_that_reaches_the_byte_limit() {
     let text = "x".repeat(limits::QUERY_SLICE_BYTES_MAX / 2);
     for listing in LISTINGS {
@@ -289,7 +313,7 @@ fn an_id_comes_once_whether_it_is_published_or_watched() {
 fn every_subscribed_service_is_listed_with_its_client_count() {
     let mut node = TestSessionNode::new(1);
     let clients: Vec<_> = (0..3).map(|_| node.open(0)).collect();
-    let services: Vec<_> = (0..600).map(|number| format!("s{number}")).collect();
+    let services: Vec<_> = (0..2_100).map(|number| format!("s{number}")).collect();
     for (index, name) in services.iter().enumerate() {
         let some = &clients[..1 + index % 3];
         some.iter().for_each(|&client| node.subscribe(client, name, "one"));
@@ -305,7 +329,7 @@ fn every_subscribed_service_is_listed_with_its_client_count() {
 
     let returned: std::collections::BTreeMap<_, _> =
         rows.iter().map(|row| (row.data_info_id.data_id(), row.clients)).collect();
-    assert_eq!((rows.len(), returned.len()), (600, 600));
+    assert_eq!((rows.len(), returned.len()), (2_100, 2_100));
     assert_eq!([returned["s0"], returned["s1"], returned["s2"]], [1, 2, 3]);
 }
 

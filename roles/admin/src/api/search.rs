@@ -35,7 +35,8 @@ pub async fn services(node: &Rc<dyn AdminNode>, call: &ApiCall) -> Result<HttpRe
         let (totals, silent) = (listing.totals, labels(&*node, &listing.silent));
         let envelope = Envelope::of(&ServiceList { services: Vec::new(), totals, silent });
         out.raw(&envelope.head).await;
-        for (number, service) in listing.services.iter().enumerate() {
+        let services = listing.sorted(&*node, &search, 0..listing.count()).await;
+        for (number, service) in services.into_iter().enumerate() {
             out.raw(if number == 0 { "" } else { "," }).await;
             out.value(&service.entry()).await;
             out.check()?;

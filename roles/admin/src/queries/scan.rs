@@ -10,7 +10,6 @@
 //! | `ServiceScan`, [`paged_publishers`] | One whole copy of each slot | Reads another copy, or fails. A client takes a missing service for a removed one |
 //! | `NameScan`, [`totals`] | The sorted index or the counters of such a copy | Reads another copy, or falls back to a `ServiceScan` |
 
-mod address;
 mod budget;
 mod cluster;
 pub(crate) mod directory;
@@ -24,7 +23,6 @@ mod services;
 pub mod stored;
 pub mod totals;
 
-pub(crate) use address::AddressSearch;
 pub use budget::ResultBudget;
 pub(crate) use budget::{Pacer, core_failure, unavailable};
 pub(crate) use cluster::ClusterScan;

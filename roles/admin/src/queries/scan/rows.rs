@@ -1,8 +1,11 @@
 //! The services, registrations and connections of this node that match an operator's search.
 
+use std::sync::Arc;
+
 use rollcall_base::admin_api::services::{Registration, RegistrationKind};
 use rollcall_cluster::slots::SlotTable;
 use rollcall_core::limits;
+use rollcall_core::query::address::AddressSearch;
 use rollcall_core::query::{
     ConnectionRow, DatumRow, PageCursor, Query, QueryResult, RegistrationRow, ResultPage,
     Selection, SharedPublisher, SubscribedRow, contains_ignoring_case,
@@ -10,7 +13,6 @@ use rollcall_core::query::{
 use rollcall_protocol::model::names::{DataInfoId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::address::AddressSearch;
 use super::page::{self, Page, Table, convert};
 use super::registration::{from_publisher, from_row, text_bytes};
 use crate::node::{AdminNode, QueryError};
@@ -58,7 +60,7 @@ struct RowSelector<'a> {
     node: &'a dyn AdminNode,
     table: ScanTable,
     named: &'a str,
-    address: Option<AddressSearch>,
+    address: Option<Arc<AddressSearch>>,
     /// This node's id and its slot table, if the rows are stored data. A node may still have old
     /// data of a slot that it no longer holds.
     holder: Option<(NodeId, SlotTable)>,
@@ -73,7 +75,7 @@ impl<'a> RowSelector<'a> {
             node,
             table: request.table,
             named: &request.filter.named,
-            address: address.map(AddressSearch::new),
+            address: address.map(|it| Arc::new(AddressSearch::new(it))),
             holder: table.and_then(|table| Some((node.cluster()?.node, table))),
         }
     }
@@ -87,12 +89,7 @@ impl<'a> RowSelector<'a> {
     }
 
     fn publisher(&self, row: SharedPublisher) -> Option<ScanRow> {
-        let is_at = |search: &AddressSearch| {
-            let mut values = row.publisher.boxes.texts().flatten();
-            values.any(|value| search.matches_value(&value.to_string_lossy()))
-                || search.matches_client(row.publisher.address.into())
-        };
-        if !self.has_service(&row.data_info_id) || !self.address.as_ref().is_none_or(is_at) {
+        if !self.has_service(&row.data_info_id) {
             return None;
         }
         let alias = row.publisher.register_id.alias().to_string();
@@ -106,9 +103,7 @@ impl<'a> RowSelector<'a> {
         row: &RegistrationRow,
         scope: Option<&str>,
     ) -> Option<ScanRow> {
-        let mut search = self.address.iter();
-        if !search.all(|it| it.matches_client(row.address)) || !self.has_service(&row.data_info_id)
-        {
+        if !self.has_service(&row.data_info_id) {
             return None;
         }
         let registration = Registration { scope: scope.map(str::to_owned), ..from_row(kind, row) };
@@ -121,7 +116,7 @@ impl Table for RowSelector<'_> {
     type Row = ScanRow;
 
     fn query(&self, after: PageCursor) -> Query {
-        let selection = Selection::All;
+        let selection = self.address.clone().map_or(Selection::All, Selection::Address);
         match self.table {
             ScanTable::Datums => Query::Datums { after },
             ScanTable::Subscribed => Query::Subscribed { after },

@@ -40,7 +40,7 @@ impl ConnectionFilter {
     fn matches(&self, row: &ConnectionRow) -> bool {
         let address = canonical(row.address);
         let app = row.app.as_deref().unwrap_or_default();
-        let has_address = match (self.address.parse::<IpAddr>(), self.address.parse()) {
+        let has_address = || match (self.address.parse::<IpAddr>(), self.address.parse()) {
             (Ok(ip), _) => address.ip() == ip.to_canonical(),
             (_, Ok(socket)) => address == canonical(socket),
             _ => address.to_string().starts_with(&self.address),
@@ -51,7 +51,10 @@ impl ConnectionFilter {
         };
         let zone = row.zone.as_deref().unwrap_or_default();
         let has_protocol = self.protocol.is_empty() || *row.protocol == *self.protocol;
-        has_address && has_app && has_protocol && contains_ignoring_case(zone, &self.zone)
+        has_app
+            && has_protocol
+            && contains_ignoring_case(zone, &self.zone)
+            && (self.address.is_empty() || has_address())
     }
 }
 

@@ -1,29 +1,34 @@
 //! The services of the whole cluster that match a search, sorted and with totals.
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::hash_map::Entry;
+use std::ops::Range;
 
 use rollcall_base::admin_api::services::{ServiceEntry, ServiceTotals};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
+use rollcall_core::query::address::AddressSearch;
 use rollcall_core::query::{FailoverRow, contains_ignoring_case};
 use rollcall_meta_core::cluster::NodeRecord;
 use rollcall_protocol::message;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 use rollcall_protocol::nacos::tools;
+use rollcall_protocol::support::tables::{Seed, SeededMap};
 
 use super::health::{self, HealthFilter, cluster_health};
 use super::services::ServiceSummary;
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{RowFilter, ScanTable};
 use crate::queries::failovers;
-use crate::queries::scan::{AddressSearch, ClusterScan, ResultBudget, ScanRow, search_rows};
+use crate::queries::scan::{ClusterScan, ResultBudget, ScanRow, search_rows};
 
 /// The number of matching providers that are kept for each service.
 const PROVIDERS_MAX: usize = 3;
 /// The number of characters kept of each.
 const PROVIDER_CHARS_MAX: usize = 100;
+/// The number of rows that are sorted without letting other tasks run.
+const SORTED_ROWS_MAX: usize = 4_096;
 
 /// Selects and orders services. An empty field matches everything.
 #[derive(Clone, Debug, Default)]
@@ -61,6 +66,17 @@ impl ServiceOrder {
             Self::Publishers => "publishers",
             Self::Subscribers => "subscribers",
             Self::Changed => "changed",
+        }
+    }
+
+    /// The services with the lowest rank come first.
+    fn rank(self, summary: &ServiceSummary) -> (u128, Reverse<u64>) {
+        match self {
+            Self::Name => (0, Reverse(0)),
+            Self::Health => health::rank(summary),
+            Self::Publishers => (0, Reverse(summary.publishers)),
+            Self::Subscribers => (0, Reverse(summary.clients)),
+            Self::Changed => (0, Reverse(summary.version.abs_diff(i64::MIN))),
         }
     }
 
@@ -107,8 +123,8 @@ impl ServiceSearch {
 
     /// Nacos calls the default namespace `public`.
     fn has_scope(&self, id: &DataInfoId) -> bool {
-        let namespaces = [&*self.instance_id, tools::instance_id(&self.instance_id)];
-        (self.instance_id.is_empty() || namespaces.contains(&id.instance_id()))
+        let namespaces = || [&*self.instance_id, tools::instance_id(&self.instance_id)];
+        (self.instance_id.is_empty() || namespaces().contains(&id.instance_id()))
             && (self.group.is_empty() || self.group == id.group())
     }
 }
@@ -140,7 +156,8 @@ impl FoundService {
 
 /// The result of a search.
 pub struct ServiceListing<'a> {
-    pub services: Vec<FoundService>,
+    /// In no particular order, because most callers need only one page or the totals.
+    services: Vec<FoundService>,
     pub totals: ServiceTotals,
     /// The number of services in each namespace and group, whichever of them the search selects.
     pub namespaces: BTreeMap<String, u64>,
@@ -160,8 +177,9 @@ impl<'a> ServiceListing<'a> {
             silent: Vec::new(),
             budget: ResultBudget::new(node),
         };
-        let found = listing.collect(node, search).await?;
-        for (number, service) in found.into_values().enumerate() {
+        let found = listing.collect(node, search).await?.services;
+        listing.services.reserve_exact(found.len());
+        for (number, service) in found.into_iter().enumerate() {
             listing.add(search, service);
             if number % 10_000 == 9_999 {
                 node.yield_now().await;
@@ -179,8 +197,33 @@ impl<'a> ServiceListing<'a> {
             totals.publishers = totals.publishers.saturating_add(summary.publishers);
             totals.subscribers = totals.subscribers.saturating_add(summary.clients);
         }
-        listing.sort(search);
         Ok(listing)
+    }
+
+    /// The number of services that the search has selected.
+    pub fn count(&self) -> usize {
+        self.services.len()
+    }
+
+    /// The services at these positions in the search's order. Equals are ordered by name, namespace and group.
+    pub async fn sorted(
+        &self,
+        node: &dyn AdminNode,
+        search: &ServiceSearch,
+        positions: Range<usize>,
+    ) -> Vec<&FoundService> {
+        let ranked =
+            self.services.iter().map(|it| (search.order.rank(&it.summary), it.id.data_id(), it));
+        let mut rows = Vec::from_iter(ranked);
+        sort_part(node, &mut rows, positions.clone(), |one, other| {
+            let [one, other] = if search.is_reversed { [other, one] } else { [one, other] };
+            one.0.cmp(&other.0).then_with(|| one.1.cmp(other.1)).then_with(|| {
+                let [one, other] = [one, other].map(|it| (it.2.id.instance_id(), it.2.id.group()));
+                one.cmp(&other)
+            })
+        })
+        .await;
+        rows[positions].iter().map(|it| it.2).collect()
     }
 
     async fn collect(
@@ -194,7 +237,8 @@ impl<'a> ServiceListing<'a> {
             address: search.address.clone(),
         };
         let mut scan = ClusterScan::new(node);
-        let mut found = Matches::new();
+        // The hash of an id is random already.
+        let mut found = Matches { services: Vec::new(), positions: Seed(0).map() };
         let address = (!search.address.is_empty()).then(|| AddressSearch::new(&search.address));
         let by_address = address.as_ref().map(|_| ScanTable::Listed);
         for table in by_address.into_iter().chain([ScanTable::Datums, ScanTable::Subscribed]) {
@@ -204,7 +248,7 @@ impl<'a> ServiceListing<'a> {
         self.silent = scan.into_silent();
         for FailoverRow { service, center, .. } in failovers::all(node).await {
             let is_named = contains_ignoring_case(service.data_id(), &filter.named);
-            if is_named && address.is_none() || found.contains_key(&key(&service)) {
+            if is_named && address.is_none() || found.get(&service).is_some() {
                 self.service(&mut found, service)?.centers.push(center);
             }
         }
@@ -226,7 +270,7 @@ impl<'a> ServiceListing<'a> {
             }
             ScanRow::Subscribed(row) => {
                 let is_empty = |it: &FoundService| it.summary.publishers == 0;
-                if row.is_lookup && found.get(&key(&row.data_info_id)).is_none_or(is_empty) {
+                if row.is_lookup && found.get(&row.data_info_id).is_none_or(is_empty) {
                     return Ok(());
                 }
                 summary.clients = row.clients;
@@ -251,7 +295,7 @@ impl<'a> ServiceListing<'a> {
             }
             ScanRow::Connection(_) => return Ok(()),
         };
-        if address.is_none() || found.contains_key(&key(&id)) {
+        if address.is_none() || found.get(&id).is_some() {
             self.service(found, id)?.summary.add(summary);
         }
         Ok(())
@@ -262,18 +306,20 @@ impl<'a> ServiceListing<'a> {
         found: &'m mut Matches,
         id: DataInfoId,
     ) -> Result<&'m mut FoundService, QueryError> {
-        Ok(match found.entry(key(&id)) {
-            Entry::Occupied(entry) => entry.into_mut(),
+        let position = match found.positions.entry(id) {
+            Entry::Occupied(entry) => *entry.get(),
             Entry::Vacant(entry) => {
                 self.budget.add(2 * entry.key().len())?;
-                entry.insert(FoundService {
-                    id,
+                found.services.push(FoundService {
+                    id: entry.key().clone(),
                     summary: ServiceSummary::default(),
                     providers: Vec::new(),
                     centers: Vec::new(),
-                })
+                });
+                *entry.insert(found.services.len() - 1)
             }
-        })
+        };
+        Ok(&mut found.services[position])
     }
 
     fn add(&mut self, search: &ServiceSearch, service: FoundService) {
@@ -284,26 +330,41 @@ impl<'a> ServiceListing<'a> {
         if is_unused || !search.service.is_empty() && search.service != id.data_id() {
             return;
         }
-        *self.namespaces.entry(id.instance_id().into()).or_default() += 1;
-        *self.groups.entry(id.group().into()).or_default() += 1;
+        for (counts, name) in
+            [(&mut self.namespaces, id.instance_id()), (&mut self.groups, id.group())]
+        {
+            match counts.get_mut(name) {
+                Some(count) => *count += 1,
+                None => _ = counts.insert(name.to_owned(), 1),
+            }
+        }
         if search.has_scope(id) {
             self.services.push(service);
         }
     }
+}
 
-    /// The services are in name order, which a stable sort keeps among equals.
-    fn sort(&mut self, search: &ServiceSearch) {
-        let services = &mut self.services;
-        match search.order {
-            ServiceOrder::Name => {}
-            ServiceOrder::Health => services.sort_by_cached_key(|it| health::rank(&it.summary)),
-            ServiceOrder::Publishers => services.sort_by_key(|it| Reverse(it.summary.publishers)),
-            ServiceOrder::Subscribers => services.sort_by_key(|it| Reverse(it.summary.clients)),
-            ServiceOrder::Changed => services.sort_by_key(|it| Reverse(it.summary.version)),
+/// Puts the rows at the `wanted` positions where a sort would. A page takes a few comparisons for each row.
+async fn sort_part<T>(
+    node: &dyn AdminNode,
+    rows: &mut [T],
+    wanted: Range<usize>,
+    compare: impl Fn(&T, &T) -> Ordering,
+) {
+    let mut parts = Vec::from_iter(Some(0..rows.len()));
+    while let Some(Range { start, end }) = parts.pop() {
+        if end <= wanted.start || wanted.end <= start {
+            continue;
         }
-        if search.is_reversed {
-            services.reverse();
-        }
+        let edge = [wanted.end, wanted.start].into_iter().find(|&it| start < it && it < end);
+        let middle = (end - start > SORTED_ROWS_MAX).then_some(start.midpoint(end));
+        let Some(split) = edge.or(middle) else {
+            rows[start..end].sort_unstable_by(&compare);
+            continue;
+        };
+        rows[start..end].select_nth_unstable_by(split - start, &compare);
+        parts.extend([start..split, split..end]);
+        node.yield_now().await;
     }
 }
 
@@ -321,12 +382,40 @@ pub async fn count_instances(
     Ok(())
 }
 
-/// Services by [`key`].
-type Matches = BTreeMap<String, FoundService>;
+/// The services that a scan has found so far.
+struct Matches {
+    services: Vec<FoundService>,
+    positions: SeededMap<DataInfoId, usize>,
+}
 
-/// Orders services by name, namespace and group. The lengths keep different ids apart.
-fn key(id: &DataInfoId) -> String {
-    let (name, namespace, group) = (id.data_id(), id.instance_id(), id.group());
-    let lengths = (name.len(), namespace.len());
-    format!("{name}\0{namespace}\0{group}\0{lengths:?}")
+impl Matches {
+    fn get(&self, id: &DataInfoId) -> Option<&FoundService> {
+        Some(&self.services[*self.positions.get(id)?])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::fake::{self, run_ready};
+
+    #[test]
+    fn a_part_is_sorted_like_the_whole_and_a_page_takes_few_comparisons() {
+        const COUNT: usize = 5 * SORTED_ROWS_MAX;
+        let node = fake::with_cores(Vec::new());
+        for wanted in [0..0, 0..50, 7_000..7_050, COUNT - 7..COUNT, 0..COUNT] {
+            let mut rows = Vec::from_iter((0..COUNT).map(|it| it * 7_919 % COUNT));
+            let compared = Cell::new(0);
+
+            run_ready(sort_part(&node, &mut rows, wanted.clone(), |one, other| {
+                compared.update(|count| count + 1);
+                one.cmp(other)
+            }));
+
+            assert!(rows[wanted.clone()].iter().copied().eq(wanted.clone()));
+            assert!(wanted.len() > 50 || compared.get() < 10 * COUNT, "{wanted:?}");
+        }
+    }
 }
