@@ -43,6 +43,8 @@ def roles(site: Rollcall, count: int) -> str:
 
     add_user(site, "bob")
     site.admin.fill(count, add_role)
+    # The fill can outlast the timeout of an idle connection.
+    site.reconnect()
     site.admin.change(f"/api/config/set?dataId=entry&namespace={site.namespace}", {"content": "content"})
     return log_in(site, "bob")
 

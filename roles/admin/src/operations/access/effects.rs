@@ -238,12 +238,16 @@ fn gains(key: &AccessKey, earlier: Option<&AccessKey>, had_all_services: bool) -
 /// Whether one of `others` certainly matches every service that `pattern` matches. That holds if it
 /// matches the pattern's own text, because only a `*` can match a `*`.
 fn is_covered(pattern: &Pattern, others: &[Pattern]) -> bool {
+    let others = &others[..others.len().min(COMPARED_PATTERNS_MAX)];
+    // A change keeps most patterns, and comparing texts costs much less than matching them.
+    if others.contains(pattern) {
+        return true;
+    }
     let text = pattern.to_string();
     let mut parts = text.split("#@#");
     let [data_id, instance_id, group] = [(); 3].map(|()| parts.next().unwrap_or("*"));
     let as_service = DataInfoId::new(data_id, instance_id, group);
-    let mut others = others.iter().take(COMPARED_PATTERNS_MAX);
-    others.any(|other| other == pattern || other.covers(&as_service))
+    others.iter().any(|other| other.covers(&as_service))
 }
 
 /// Replaces the warnings beyond [`WARNINGS_MAX`] with their number.
