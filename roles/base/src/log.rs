@@ -8,7 +8,8 @@ pub mod change_trace;
 
 use std::convert::Infallible;
 use std::fmt;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
+use std::iter;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
@@ -27,6 +28,10 @@ use crate::text::printable::{EscapingWriter, printable_json};
 
 /// How long the process waits at exit for the last lines to be written.
 const FINISH_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The pause after the queue was emptied, so that each line of a burst does not wake the writer.
+const WRITE_INTERVAL: Duration = Duration::from_millis(1);
+/// Whole lines share a write up to this size, which a pipe does not mix with the output of other processes.
+const WRITE_BYTES: usize = 4_096;
 
 static QUEUE: OnceLock<SyncSender<LogQueueItem>> = OnceLock::new();
 static DROPPED: AtomicU64 = AtomicU64::new(0);
@@ -171,24 +176,28 @@ impl Write for LogQueueWriter {
     }
 }
 
-fn write_lines(lines: &Receiver<LogQueueItem>, is_json: bool, mut out: impl Write) {
-    let mut reported = 0;
-    for line in lines {
-        match line {
-            // There is nowhere to report a failed write to standard error.
-            LogQueueItem::Text(text) => {
-                let line = safe_line(&String::from_utf8_lossy(&text), is_json);
-                drop(out.write_all(line.as_bytes()));
+/// There is nowhere to report a failed write to standard error, so errors are ignored.
+fn write_lines(lines: &Receiver<LogQueueItem>, is_json: bool, out: impl Write) {
+    let (mut out, mut reported) = (BufWriter::with_capacity(WRITE_BYTES, out), 0);
+    for first in lines {
+        for line in iter::once(first).chain(lines.try_iter()) {
+            match line {
+                LogQueueItem::Text(text) => {
+                    let line = safe_line(str::from_utf8(&text).unwrap_or_default(), is_json);
+                    drop(out.write_all(line.as_bytes()));
+                }
+                LogQueueItem::Finish(written) => drop((out.flush(), written)),
             }
-            LogQueueItem::Finish(written) => drop(written),
+            let dropped = dropped_lines();
+            if dropped > reported {
+                // This goes through the queue to get the log's format. There is room, because a line
+                // was just removed.
+                tracing::warn!(target: "rollcall::log", lines = dropped - reported, "log lines dropped");
+                reported = dropped;
+            }
         }
-        let dropped = dropped_lines();
-        if dropped > reported {
-            // This goes through the queue to get the log's format. There is room, because a line
-            // was just removed.
-            tracing::warn!(target: "rollcall::log", lines = dropped - reported, "log lines dropped");
-            reported = dropped;
-        }
+        drop(out.flush());
+        std::thread::sleep(WRITE_INTERVAL);
     }
 }
 
@@ -220,6 +229,28 @@ mod tests {
             safe_line(r#"{"a":"?token=","b":"token=x"}"#, true).trim_end(),
             r#"{"a":"?token=","b":"token=***"}"#
         );
+    }
+
+    #[test]
+    fn queued_lines_share_writes_and_none_is_split() {
+        struct Writes(Vec<Vec<u8>>);
+        impl Write for Writes {
+            fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+                self.0.push(bytes.to_vec());
+                Ok(bytes.len())
+            }
+            fn flush(&mut self) -> io::Result<()> {
+                Ok(())
+            }
+        }
+        let (queue, lines) = sync_channel(10);
+        let (line, mut writes) = ("a ".repeat(500) + "\n", Writes(Vec::new()));
+        (0..10).for_each(|_| queue.send(LogQueueItem::Text(line.clone().into())).expect("room"));
+        drop(queue);
+
+        write_lines(&lines, false, &mut writes);
+
+        assert_eq!(writes.0, [4, 4, 2].map(|count| line.repeat(count).into_bytes()));
     }
 
     #[test]

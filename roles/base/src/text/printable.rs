@@ -39,8 +39,13 @@ pub fn printable(text: &str) -> String {
 
 /// The same JSON value on one line and without control characters. `json` must be valid.
 pub fn printable_json(json: &str) -> String {
+    let json = json.trim_end();
+    // Without an early exit, the compiler uses vector instructions.
+    if json.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~')) {
+        return json.to_owned();
+    }
     let mut printable = String::with_capacity(json.len());
-    for letter in json.trim_end().chars() {
+    for letter in json.chars() {
         match letter {
             // JSON allows these only between tokens, and the other control characters only in strings.
             '\n' | '\r' | '\t' => printable.push(' '),

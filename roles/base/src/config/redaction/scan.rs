@@ -68,7 +68,11 @@ impl Unescaped {
 
     /// The positions of everything that has the name or the shape of a credential.
     pub(super) fn credentials(&self) -> Vec<Range<usize>> {
-        let (mut found, mut at) = (Vec::new(), 0);
+        // A secret covers one of these pieces. Without one, most bytes cannot begin a credential.
+        let (pieces, _) = self.bytes.as_chunks::<{ SECRET_CHARS / 2 }>();
+        let has_long_word = pieces.iter().any(|piece| piece.iter().all(|it| is_word(*it)));
+        let may_begin = |byte, _| has_long_word || matches!(byte, b':' | b'=' | b'B');
+        let (mut found, mut at) = (Vec::new(), self.find(0, may_begin));
         while at < self.bytes.len() {
             let range = match &self.bytes[at..] {
                 [b':', b'/', b'/', ..] => self.userinfo(at + 3),
@@ -80,7 +84,7 @@ impl Unescaped {
                 _ => self.key_secret(at).filter(|it| !super::is_public(&self.bytes[it.clone()])),
             };
             let range = range.filter(|it| !it.is_empty());
-            at = range.as_ref().map_or(at + 1, |it| it.end);
+            at = self.find(range.as_ref().map_or(at + 1, |it| it.end), may_begin);
             found.extend(range);
         }
         found
@@ -155,17 +159,10 @@ impl Unescaped {
     /// A word that is 32 random bytes in Base64. The counts tell it from a long name, and miss
     /// about one secret in 100,000.
     pub(super) fn key_secret(&self, start: usize) -> Option<Range<usize>> {
-        if self.bytes[..start].last().is_some_and(|it| is_word(*it)) {
-            return None;
-        }
-        let word = &self.bytes[start..self.find(start, |byte, _| !is_word(byte))];
-        let count = |class: fn(&u8) -> bool| word.iter().filter(|it| class(it)).count();
-        let is_secret = word.len() == SECRET_CHARS
-            // The last character holds only four bits.
-            && b"AEIMQUYcgkosw048".contains(word.last()?)
-            && count(u8::is_ascii_uppercase) >= 4
-            && (4..=31).contains(&count(u8::is_ascii_lowercase));
-        is_secret.then_some(start..start + SECRET_CHARS)
+        let range = start..start + SECRET_CHARS;
+        let neighbors = [self.bytes[..start].last(), self.bytes.get(range.end)];
+        let is_delimited = neighbors.iter().all(|it| it.is_none_or(|byte| !is_word(*byte)));
+        (is_delimited && has_secret_shape(self.bytes.get(range.clone())?)).then_some(range)
     }
 
     /// The first position from `start` whose byte and depth match, or else the end.
@@ -176,11 +173,22 @@ impl Unescaped {
     }
 }
 
+fn has_secret_shape(word: &[u8]) -> bool {
+    let count = |class: fn(&u8) -> bool| word.iter().filter(|it| class(it)).count();
+    word.iter().all(|it| is_word(*it))
+        // The last character holds only four bits.
+        && word.last().is_some_and(|it| b"AEIMQUYcgkosw048".contains(it))
+        && count(u8::is_ascii_uppercase) >= 4
+        && (4..=31).contains(&count(u8::is_ascii_lowercase))
+}
+
 /// Whether a parameter, a header or a field with this name holds a credential.
 pub(super) fn is_credential_name(name: &[u8]) -> bool {
     let letters = || name.iter().filter(|it| it.is_ascii_alphabetic()).map(u8::to_ascii_lowercase);
     let ends_with = |ending: &&str| letters().rev().take(ending.len()).eq(ending.bytes().rev());
-    letters().eq(*b"ak") || letters().eq(*b"sk") || NAME_ENDINGS.iter().any(ends_with)
+    let last = letters().next_back();
+    let mut endings = NAME_ENDINGS.iter().filter(|it| it.bytes().next_back() == last);
+    letters().eq(*b"ak") || letters().eq(*b"sk") || endings.any(ends_with)
 }
 
 fn is_word(byte: u8) -> bool {

@@ -50,6 +50,9 @@ fn a_key_secret_or_a_token_is_hidden_under_any_name() {
         let redacted = redact_echo(&template.replace('$', SECRET));
         assert_eq!(redacted, template.replace('$', MASK));
     }
+    for before in (0..SECRET.len()).map(|count| " ".repeat(count)) {
+        assert_eq!(redact_echo(&(before.clone() + SECRET)), before + MASK);
+    }
     let truncated = format!("ops:1798000000000:{}", &SECRET[..40]);
     assert_eq!(redact_echo(&truncated), "ops:1798000000000:***");
 }
