@@ -139,7 +139,12 @@ pub fn kind_of(entry: &ConfigEntry) -> &str {
 
 /// Why SDKs cannot receive this content. Only a restore or a rollback may store it.
 pub fn size_warning(content: &str) -> Option<Message> {
-    let (bytes, limit) = (response::queried_bytes(content), limits::CONFIG_SDK_MESSAGE_BYTES);
+    let limit = limits::CONFIG_SDK_MESSAGE_BYTES;
+    // JSON takes at most six bytes for each.
+    if content.len() < limit / 8 {
+        return None;
+    }
+    let bytes = response::queried_bytes(content);
     (bytes > limit).then(|| message!("content_exceeds_sdk", "escaped as JSON, the content takes about {bytes} bytes, but Nacos SDKs accept gRPC messages of up to {limit} bytes by default, and the Java SDK then reads null; split the entry", bytes, limit))
 }
 

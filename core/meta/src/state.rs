@@ -94,6 +94,15 @@ impl MetaState {
     /// Applies a command, or returns why it is refused. The proposer needs the result, and every
     /// node acts on the effect.
     pub fn apply(&mut self, command: MetaCommand) -> Result<AppliedCommand, MetaRefusal> {
+        self.apply_with_history(command, &mut drop)
+    }
+
+    /// Like [`Self::apply`], and passes on each version that the command adds to the history.
+    pub fn apply_with_history(
+        &mut self,
+        command: MetaCommand,
+        on_version: &mut dyn FnMut(ConfigVersion),
+    ) -> Result<AppliedCommand, MetaRefusal> {
         match command {
             MetaCommand::Put { data_info_id, version, value } => {
                 self.put(data_info_id, version, value)
@@ -123,7 +132,7 @@ impl MetaState {
                 Ok(AppliedCommand::of_configs(self.configs.apply_batch(&batch, None, &mut drop)))
             }
             MetaCommand::RecordedBatch(batch, context) => {
-                let results = self.configs.apply_batch(&batch, Some(&context), &mut drop);
+                let results = self.configs.apply_batch(&batch, Some(&context), on_version);
                 Ok(AppliedCommand::of_configs(results))
             }
             MetaCommand::Upgrade(cursor) => {

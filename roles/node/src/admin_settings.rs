@@ -28,7 +28,7 @@ use rollcall_io::executor::rt;
 use rollcall_io::host;
 use rollcall_meta_core::auth::{AccessKey, is_access_id};
 use rollcall_meta_core::cluster::ClusterId;
-use rollcall_meta_core::config_store::{ConfigCommand, ConfigKey, ConfigStore};
+use rollcall_meta_core::config_store::{ConfigCommand, ConfigKey, ConfigStore, ConfigVersion};
 use rollcall_meta_core::memory::ConfigMemory;
 use rollcall_meta_core::state::InstanceMemory;
 use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal, MetaState, UnfilteredConfigs};
@@ -332,9 +332,10 @@ impl AdminSettings {
     fn state_after(&self, unsaved: Option<&UnsavedCommands>) -> MetaState {
         let caught_up = self.written.take().zip(unsaved);
         let caught_up = caught_up.and_then(|(mut state, unsaved)| {
-            let mut commands = unsaved.commands.iter().cloned();
+            // The config entries are cheap to copy.
+            let mut commands = unsaved.commands.iter().filter(|it| !it.is_config()).cloned();
             let is_applied = commands.all(|command| state.apply(command).is_ok());
-            is_applied.then_some(state)
+            is_applied.then(|| state.with_configs(self.state().configs().clone()))
         });
         caught_up.unwrap_or_else(|| self.state().clone())
     }
@@ -414,7 +415,8 @@ impl AdminSettings {
         command: MetaCommand,
     ) -> Result<(AppliedCommand, CoreReplies), ProposalError> {
         let mut after = self.written.take().unwrap_or_else(|| self.state().clone());
-        let applied = after.apply(command.clone());
+        let mut versions = Vec::new();
+        let applied = after.apply_with_history(command.clone(), &mut |it| versions.push(it));
         let has_changed = applied.as_ref().is_ok_and(|applied| match command {
             MetaCommand::Put { .. } | MetaCommand::Remove { .. } => applied.provided.is_some(),
             _ if command.is_config() => applied.changed_configs() > 0,
@@ -426,11 +428,13 @@ impl AdminSettings {
             _ => true,
         });
         if has_changed {
-            after = self.write(command.clone(), after).await?;
+            after = self.write(command.clone(), versions, after).await?;
         }
         // A batch is remembered even if it changes no entry.
-        if has_changed || command.is_config() {
+        if command.is_config() {
             self.config_writer.on_committed(&command, self.state().configs());
+            self.state.replace(self.state.take().with_configs(after.configs().clone()));
+        } else if has_changed {
             // The result is that on the equal state `after`.
             let _ = self.state.borrow_mut().apply(command.clone());
         }
@@ -443,10 +447,10 @@ impl AdminSettings {
     async fn write(
         &self,
         command: MetaCommand,
+        versions: Vec<ConfigVersion>,
         after: MetaState,
     ) -> Result<MetaState, ProposalError> {
-        let store = Arc::clone(&self.store);
-        let (versions, retention) = (self.state().versions_of(&command), self.history.retention());
+        let (store, retention) = (Arc::clone(&self.store), self.history.retention());
         let written = rt::spawn_blocking(move || {
             let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
             store.stage(versions, retention);

@@ -16,14 +16,14 @@ use rollcall_meta_core::FileFormat;
 use rollcall_meta_core::cluster::ClusterId;
 use rollcall_meta_core::cluster_settings::purges::Purges;
 use rollcall_meta_core::config_store::{ConfigStore, ConfigVersion, EntryLayout, HistoryCursor};
-use rollcall_meta_core::{MetaCommand, MetaState, UnfilteredConfigs};
+use rollcall_meta_core::{MetaCommand, MetaState, UnfilteredConfigs, limits};
 
 use crate::database::{
     DatabaseSpec, METADATA, OpenError, OpenedDatabase, SECRET_METADATA, STATE_KEY, SecretTable,
     begin_write, decode, encode, read_header, read_metadata, set_format,
 };
 use failure::WriteFailure;
-use history::HistoryUpdate;
+use history::{HistoryUpdate, LatestVersions};
 
 pub use history::{HistoryReader, HistoryRetention, StoredVersion, VersionBytes};
 pub use redb::Error as HistoryError;
@@ -43,8 +43,8 @@ pub(crate) const SPEC: DatabaseSpec = DatabaseSpec {
     // Format 1 has a subset of the commands, and its state lacks the last field, the disabled
     // applications.
     oldest_format: FORMAT_1,
-    // The file is read once. A commit that does not fit into the cache writes some pages twice.
-    cache_bytes: 4 << 20,
+    // A commit of more than half the cache writes some pages twice, and one may have `CONFIG_SAVE_BYTES`.
+    cache_bytes: 2 * limits::CONFIG_SAVE_BYTES,
     remedy: "the file holds the operator settings (access keys, config entries, persistent data, switches, blacklist, disabled clients); \
              restore it from a backup, or on a node of a cluster move it away; otherwise start with an empty data directory and run `rollcall restore`",
     tables: |walk| {
@@ -83,6 +83,7 @@ pub struct SettingsStore {
     configs: ConfigStore,
     /// The versions that the next write adds to the history.
     staged: Vec<ConfigVersion>,
+    latest: LatestVersions,
     /// The purges of the stored state.
     purges: Purges,
     /// The history may have versions that they cover.
@@ -130,6 +131,7 @@ impl SettingsStore {
             is_log_upgraded: format >= SPEC.upgraded_format,
             configs: ConfigStore::default(),
             staged: Vec::new(),
+            latest: LatestVersions::default(),
             purges: Purges::default(),
             is_purge_due: false,
             retention: None,
@@ -198,6 +200,7 @@ impl SettingsStore {
             if history::write(&write, update, versions)? {
                 write.commit()?;
             } else {
+                store.latest.clear();
                 write.abort()?;
             }
             store.is_purge_due = false;
@@ -211,8 +214,8 @@ impl SettingsStore {
         shared: &'a dyn Fn(u64) -> u64,
         retention: HistoryRetention,
     ) -> HistoryUpdate<'a> {
-        let Self { cipher, purges, is_purge_due, .. } = self;
-        HistoryUpdate { cipher, cursor, shared, retention, purges, is_purge_due: *is_purge_due }
+        let Self { ref cipher, ref purges, is_purge_due, ref latest, .. } = *self;
+        HistoryUpdate { cipher, cursor, shared, retention, purges, is_purge_due, latest }
     }
 
     fn follow_purges(&mut self, state: &MetaState) {
@@ -235,7 +238,10 @@ impl SettingsStore {
             failure.check_disk(&self.path, bytes)?;
         }
         let written = self.take_database().and_then(|it| write(self, &it).map(|()| it));
-        let written = written.inspect_err(|_| WriteFailure::record(&mut self.failure, bytes));
+        if written.is_err() {
+            WriteFailure::record(&mut self.failure, bytes);
+            self.latest.clear();
+        }
         self.database = Some(written?);
         Ok(())
     }

@@ -363,8 +363,13 @@ impl ConfigStore {
         if batch.is_retry || self.has_passed(batch) {
             return None;
         }
-        let results = self.clone().apply_batch(batch, context, &mut drop);
-        results.iter().all(|it| !matches!(it, Ok(1..))).then_some(results)
+        let unchanged = |batch: &ConfigBatch| {
+            let results = self.clone().apply_batch(batch, context, &mut drop);
+            results.iter().all(|it| !matches!(it, Ok(1..))).then_some(results)
+        };
+        // Usually the first command changes an entry already.
+        let commands = batch.commands.iter().take(1).cloned().collect();
+        unchanged(&ConfigBatch { commands, ..*batch }).and_then(|_| unchanged(batch))
     }
 
     /// Applies a command.

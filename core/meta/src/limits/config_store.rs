@@ -130,6 +130,8 @@ pub const CONFIG_HISTORY_SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 pub const CONFIG_LATEST_VERSIONS: usize = 10;
 /// Those versions may take one part in this many of the history. The very last one may take half of it.
 pub const CONFIG_LATEST_VERSIONS_SHARE: u64 = 16;
+/// Maximum number of entries of whose latest versions a node remembers the sizes. Each takes about 500 bytes.
+pub const CONFIG_REMEMBERED_ENTRIES_MAX: usize = 2_048;
 /// Maximum number of gaps in its history for which a node asks one peer in vain, in one round.
 pub const CONFIG_HISTORY_MISSES_MAX: usize = 64;
 /// Maximum number of recoveries that a node can miss and still keep its history.

@@ -7,6 +7,7 @@
 //! After a crash, a node recovers its unsaved versions from the Raft log. A snapshot replaces that log, so it waits
 //! until they are saved, however slow the disk is. It does not wait for a file whose writes fail.
 
+mod latest;
 mod writer;
 
 use std::collections::btree_map::Entry;
@@ -28,6 +29,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::database::{SecretTable, TableWalk, decode, encode, read_metadata};
 
+pub(super) use latest::LatestVersions;
 pub(super) use writer::{HistoryUpdate, write};
 
 type Bytes = &'static [u8];

@@ -113,12 +113,40 @@ fn append(store: &mut SettingsStore, version: ConfigVersion, retention: HistoryR
     store.replace(&state, None).expect("room");
 }
 
+fn noise(words: u64) -> String {
+    (0..words).map(|it| format!("{:x}", rollcall_protocol::model::names::mix(it))).collect()
+}
+
+#[test]
+fn the_same_versions_are_kept_with_or_without_restarts_and_after_ids_are_used_again() {
+    let retention = HistoryRetention { bytes_max: 100_000, ..ALL };
+    let kept = |restarts: bool| {
+        let directory = tempfile::tempdir().expect("a directory");
+        let open = || SettingsStore::open(directory.path(), &Default::default()).expect("a file").0;
+        let mut store = open();
+        let undone = (1..=12).map(|id| version_of("a", id, &noise(200)));
+        let again = (3..=14).map(|id| version_of("a", id, &id.to_string()));
+        let others = (15..=40).map(|id| version_of("b", id, &noise(400)));
+        for version in undone.chain(again).chain(others) {
+            if restarts {
+                drop(store);
+                store = open();
+            }
+            append(&mut store, version, retention);
+        }
+        let key = Some(version_of("a", 0, "").key);
+        ids(&mut store, VersionQuery { key, ..VersionQuery::default() })
+    };
+
+    let expected = kept(true);
+
+    assert!(expected.len() > 2 && expected.len() < 10, "{expected:?}");
+    assert_eq!(kept(false), expected);
+}
+
 #[test]
 fn a_busy_entry_does_not_evict_the_latest_versions_of_the_others() {
     let retention = HistoryRetention { bytes_max: 100_000, ..ALL };
-    let noise = |words: u64| -> String {
-        (0..words).map(|it| format!("{:x}", rollcall_protocol::model::names::mix(it))).collect()
-    };
     for (words, writes) in [(1, 300), (2_000, 20), (20_000, 3)] {
         let directory = tempfile::tempdir().expect("a directory");
         let (mut store, _) =

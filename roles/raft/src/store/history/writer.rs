@@ -4,17 +4,20 @@
 //! deleted first, so one busy entry cannot evict the history of the others.
 
 use std::collections::BTreeMap;
+use std::mem::take;
+use std::ops::Bound;
 
-use redb::{ReadableTable, Table, TableDefinition, WriteTransaction};
+use redb::{Key, ReadableTable, Table, TableDefinition, WriteTransaction};
 use rollcall_io::encryption::Cipher;
 use rollcall_meta_core::cluster_settings::purges::Purges;
 use rollcall_meta_core::config_store::{HistoryCursor, VersionSummary};
 use rollcall_meta_core::limits;
 use zstd::bulk::Compressor;
 
+use super::latest::{LatestVersions, VersionSize};
 use super::{
     Bytes, EXTENT_KEY, Extent, HistoryRetention, INDEX, SUMMARIES, StoredVersion, SummaryRow,
-    VERSIONS, damaged, parse_row, records_of, row_of, summary_row,
+    VERSIONS, records_of, row_of, summary_row,
 };
 use crate::database::{METADATA, decode, encode};
 
@@ -34,6 +37,7 @@ pub(in crate::store) struct HistoryUpdate<'a> {
     pub(in crate::store) purges: &'a Purges,
     /// Whether the stored versions must be compared with the purges.
     pub(in crate::store) is_purge_due: bool,
+    pub(in crate::store) latest: &'a LatestVersions,
 }
 
 /// Adds versions, and deletes what does not belong to the history. Returns whether anything has changed.
@@ -51,6 +55,7 @@ pub(in crate::store) fn write(
         }
     });
     if shared_id.is_none() {
+        update.latest.clear();
         write.delete_table(VERSIONS.0)?;
         write.delete_table(SUMMARIES.0)?;
         write.delete_table(INDEX)?;
@@ -65,6 +70,9 @@ pub(in crate::store) fn write(
         extent: Extent { history, expired_id, bytes },
         retention: update.retention,
         newest_id: 0,
+        latest: update.latest,
+        new_records: Vec::new(),
+        new_summaries: Vec::new(),
         compressor: Compressor::new(1)?,
         versions: write.open_table(VERSIONS.0)?,
         summaries: write.open_table(SUMMARIES.0)?,
@@ -82,13 +90,14 @@ pub(in crate::store) fn write(
             StoredVersion::Purged(it) => (it.purged(), None),
         };
         if summary.id <= last_id && update.retention.bytes_max > 0 {
-            let (key, id) = (encode(&summary.key), summary.id);
-            tables.insert(&key, summary, whole)?;
-            added.entry(key).or_default().push(id);
+            let key = encode(&summary.key);
+            let size = tables.insert(&key, summary, whole)?;
+            added.entry(key).or_default().push(size);
         }
     }
-    for (key, ids) in &added {
-        tables.mark_surplus(key, ids)?;
+    tables.store_rows()?;
+    for (key, sizes) in added {
+        tables.mark_surplus(key, &sizes)?;
     }
     for (key, last_id) in update.purges.iter().filter(|_| update.is_purge_due) {
         tables.purge(&encode(key), last_id)?;
@@ -104,6 +113,10 @@ struct HistoryWriter<'a> {
     retention: HistoryRetention,
     /// No table has a higher id.
     newest_id: u64,
+    latest: &'a LatestVersions,
+    /// The rows that are not in their tables yet.
+    new_records: Vec<((u64, u32), Vec<u8>)>,
+    new_summaries: Vec<(u64, Vec<u8>)>,
     /// Shared by the versions of one transaction, because it clears its tables at the first use.
     compressor: Compressor<'static>,
     versions: Table<'a, (u64, u32), Bytes>,
@@ -113,49 +126,60 @@ struct HistoryWriter<'a> {
 }
 
 impl HistoryWriter<'_> {
-    /// `whole` is the encoded version, unless it is purged.
+    /// `whole` is the encoded version, unless it is purged. The rows of the newest versions wait for [`Self::store_rows`].
     fn insert(
         &mut self,
         key: &[u8],
         summary: VersionSummary,
         whole: Option<Vec<u8>>,
-    ) -> Result<(), redb::Error> {
-        let id = summary.id;
-        if id <= self.newest_id {
+    ) -> Result<VersionSize, redb::Error> {
+        let (id, is_newest) = (summary.id, summary.id > self.newest_id);
+        if !is_newest {
+            self.store_rows()?;
             self.remove(id)?;
+            self.latest.take(key);
         }
         self.newest_id = self.newest_id.max(id);
         let compressed = whole.map_or(Ok(Vec::new()), |it| self.compressor.compress(&it))?;
         let mut bytes = 0;
         for (number, record) in (0..).zip(compressed.chunks(RECORD_BYTES)) {
             let key = (id, number);
-            self.versions.insert(key, &*VERSIONS.seal(self.cipher, &key, record.to_vec()))?;
+            self.new_records.push((key, VERSIONS.seal(self.cipher, &key, record.to_vec())));
             bytes += record.len().next_power_of_two();
         }
-        self.put_summary(key, summary, bytes)?;
+        let (size, row) = self.charge_summary(key, summary, bytes);
+        self.new_summaries.push((id, row));
         self.index.insert((key, id), ())?;
-        Ok(())
+        if !is_newest {
+            self.store_rows()?;
+        }
+        Ok(size)
     }
 
-    /// Stores the summary of a version whose records take `record_bytes`.
-    fn put_summary(
+    fn store_rows(&mut self) -> Result<(), redb::Error> {
+        insert_adjacent(&mut self.versions, take(&mut self.new_records))?;
+        insert_adjacent(&mut self.summaries, take(&mut self.new_summaries))
+    }
+
+    /// Counts a version whose records take `record_bytes`, and returns the row of its summary.
+    fn charge_summary(
         &mut self,
         key: &[u8],
         summary: VersionSummary,
         record_bytes: usize,
-    ) -> Result<(), redb::Error> {
-        let (id, own_bytes) = (summary.id, 2 * (key.len() + encode(&summary).len()));
+    ) -> (VersionSize, Vec<u8>) {
+        let (id, is_ordinary) = (summary.id, summary.gray_name.is_empty());
+        let encoded = encode(&summary);
+        let own_bytes = 2 * (key.len() + encoded.len());
         let bytes = (limits::CONFIG_VERSION_OVERHEAD_BYTES + own_bytes + record_bytes) as u64;
-        let summary_row = SummaryRow { bytes, summary };
-        let mut row = encode(&summary_row);
-        row.extend(summary_row.summary.gray_name.as_bytes());
-        if let Some(approval) = &summary_row.summary.approval {
+        // The encoding of a `SummaryRow` is that of its fields.
+        let mut row = [&encode(&bytes), &encoded, summary.gray_name.as_bytes()].concat();
+        if let Some(approval) = &summary.approval {
             row.push(super::APPROVAL_SEPARATOR);
             row.extend(encode(approval));
         }
-        self.summaries.insert(id, &*SUMMARIES.seal(self.cipher, &id, row))?;
         self.extent.bytes += bytes;
-        Ok(())
+        (VersionSize { id, bytes, is_ordinary }, SUMMARIES.seal(self.cipher, &id, row))
     }
 
     /// Deletes the contents of an entry's versions up to an id. Their summaries stay, so the ids have no gaps.
@@ -168,56 +192,79 @@ impl HistoryWriter<'_> {
             if !row.summary.is_purged() {
                 self.versions.retain_in(records_of(id), |_, _| false)?;
                 self.extent.bytes = self.extent.bytes.saturating_sub(row.bytes);
-                self.put_summary(key, row.summary.purged(), 0)?;
+                let (_, purged) = self.charge_summary(key, row.summary.purged(), 0);
+                self.summaries.insert(id, &*purged)?;
+                self.latest.take(key);
             }
         }
         Ok(())
     }
 
     /// Marks the versions of an entry that are not among its latest, after some were added.
-    fn mark_surplus(&mut self, key: &[u8], added: &[u64]) -> Result<(), redb::Error> {
+    fn mark_surplus(&mut self, key: Vec<u8>, added: &[VersionSize]) -> Result<(), redb::Error> {
+        let versions = match self.latest.take(&key) {
+            Some(earlier) => added.iter().rev().copied().chain(earlier).collect(),
+            None => self.read_latest(&key, added)?,
+        };
         let (bytes_max, mut bytes) = (self.retention.bytes_max, 0);
-        let mut has_ordinary = false;
-        let last_surplus = self.surplus.last()?.map_or(0, |(id, _)| id.value());
-        for (later, indexed) in self.index.range((key, 0)..=(key, u64::MAX))?.rev().enumerate() {
-            let id = indexed?.0.value().1;
-            if id <= last_surplus && self.surplus.get(id)?.is_some() {
-                // So are all earlier ones, apart from those that a peer has just sent.
-                for earlier in added.iter().filter(|it| **it < id) {
-                    self.surplus.insert(earlier, ())?;
-                }
-                break;
-            }
-            let stored = self.summaries.get(id)?.ok_or_else(damaged)?;
-            let row = SUMMARIES.open(self.cipher, &id, stored.value())?;
-            // The first field of the row.
-            let own_bytes: u64 = decode(&row).ok_or_else(damaged)?;
-            bytes += own_bytes;
+        let (mut has_ordinary, mut latest_count) = (false, versions.len());
+        for (later, version) in versions.iter().enumerate() {
+            bytes += version.bytes;
             // Changes of gray versions must not displace the last change of the ordinary content.
-            let is_last_ordinary = !has_ordinary && parse_row(&row)?.summary.gray_name.is_empty();
+            let is_last_ordinary = !has_ordinary && version.is_ordinary;
             has_ordinary |= is_last_ordinary;
             let is_kept = if later == 0 || is_last_ordinary {
-                own_bytes <= bytes_max / 2
+                version.bytes <= bytes_max / 2
             } else {
                 later < limits::CONFIG_LATEST_VERSIONS
                     && bytes <= bytes_max / limits::CONFIG_LATEST_VERSIONS_SHARE
             };
             if !is_kept {
-                self.surplus.insert(id, ())?;
+                self.surplus.insert(version.id, ())?;
+                latest_count = latest_count.min(later);
             }
         }
+        self.latest.insert(key, versions[..latest_count].to_vec());
         Ok(())
     }
 
+    /// The versions of an entry that follow its last surplus one, newest first. Marks the `added` ones before that.
+    fn read_latest(
+        &mut self,
+        key: &[u8],
+        added: &[VersionSize],
+    ) -> Result<Vec<VersionSize>, redb::Error> {
+        let mut versions = Vec::new();
+        let last_surplus = self.surplus.last()?.map_or(0, |(id, _)| id.value());
+        for indexed in self.index.range((key, 0)..=(key, u64::MAX))?.rev() {
+            let id = indexed?.0.value().1;
+            if id <= last_surplus && self.surplus.get(id)?.is_some() {
+                // So are all earlier ones, apart from those that a peer has just sent.
+                for earlier in added.iter().filter(|it| it.id < id) {
+                    self.surplus.insert(earlier.id, ())?;
+                }
+                break;
+            }
+            let SummaryRow { bytes, summary } = summary_row(&self.summaries, self.cipher, id)?;
+            versions.push(VersionSize { id, bytes, is_ordinary: summary.gray_name.is_empty() });
+        }
+        Ok(versions)
+    }
+
     fn remove(&mut self, id: u64) -> Result<(), redb::Error> {
-        self.surplus.remove(id)?;
+        let is_surplus = self.surplus.remove(id)?.is_some();
         let Some(row) = self.summaries.remove(id)? else {
             return Ok(());
         };
         let row = row_of(self.cipher, id, row.value())?;
+        let key = encode(&row.summary.key);
         self.versions.retain_in(records_of(id), |_, _| false)?;
-        self.index.remove((&*encode(&row.summary.key), id))?;
+        self.index.remove((&*key, id))?;
         self.extent.bytes = self.extent.bytes.saturating_sub(row.bytes);
+        // A deleted surplus version may have hidden an unmarked earlier one, which then only stays longer.
+        if !is_surplus {
+            self.latest.take(&key);
+        }
         Ok(())
     }
 
@@ -230,6 +277,7 @@ impl HistoryWriter<'_> {
                 self.newest_id = newest.max(self.surplus.last()?.map_or(0, |(id, _)| id.value()));
                 return Ok(());
             }
+            self.latest.clear();
             self.remove(newest)?;
         }
     }
@@ -253,4 +301,19 @@ impl HistoryWriter<'_> {
         let surplus = self.surplus.first()?.map(|(id, _)| id.value());
         Ok((self.extent.bytes > self.retention.bytes_max).then(|| surplus.unwrap_or(oldest.id)))
     }
+}
+
+/// Inserts sorted rows between which the table has none. A cursor is several times faster than single inserts.
+fn insert_adjacent<K: for<'a> Key<SelfType<'a> = K> + 'static>(
+    table: &mut Table<'_, K, Bytes>,
+    rows: Vec<(K, Vec<u8>)>,
+) -> Result<(), redb::Error> {
+    let Some((first, _)) = rows.first() else {
+        return Ok(());
+    };
+    let mut cursor = table.lower_bound_mut(Bound::Included(first))?;
+    for (key, value) in &rows {
+        cursor.insert_before(key, &**value)?;
+    }
+    Ok(cursor.close()?)
 }
