@@ -200,7 +200,7 @@ fn center_state(state: &'static str) -> &'static str {
     }
 }
 
-/// The values that no other section of the page shows, in id order. The operators' own data is last.
+/// The values that no other section of the page shows, in id order. The operators' own data is first.
 fn other_values(meta_state: &MetaState) -> Vec<&DataInfoId> {
     let closed = closed::record_id();
     let is_shown = |id: &&DataInfoId| {
@@ -222,8 +222,8 @@ fn other_values(meta_state: &MetaState) -> Vec<&DataInfoId> {
     // A stable sort only merges the groups, each of which is in order.
     values.sort();
     data.sort();
-    values.extend(data);
-    values
+    data.extend(values);
+    data
 }
 
 fn provided(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Html, ApiError> {
@@ -253,4 +253,26 @@ fn changes(context: &PageContext<'_>) -> Html {
         } } }
         (parts::older_events_notice(changes.len()))
     } }
+}
+
+#[cfg(test)]
+mod tests {
+    use rollcall_meta_core::MetaCommand;
+
+    use super::*;
+
+    #[test]
+    fn the_operators_own_data_comes_before_the_other_values() {
+        let mut state = MetaState::default();
+        for (name, group) in [("a", "NACOS_SERVICE"), ("b", "INSTANCE_OVERRIDE"), ("c", "OWN")] {
+            let data_info_id = DataInfoId::new(name, "DEFAULT_INSTANCE_ID", group);
+            state
+                .apply(MetaCommand::Put { data_info_id, version: 1, value: "{}".into() })
+                .expect("room");
+        }
+
+        let names = Vec::from_iter(other_values(&state).into_iter().map(DataInfoId::data_id));
+
+        assert_eq!(names, ["c", "a"]);
+    }
 }

@@ -16,7 +16,7 @@ use rollcall_meta_core::config_store::DEFAULT_NAMESPACE;
 use rollcall_meta_core::namespaces;
 use rollcall_protocol::message;
 use rollcall_protocol::message::ToMessage;
-use rollcall_protocol::nacos::tools::namespaces::{NamespaceInfo, new_id};
+use rollcall_protocol::nacos::tools::namespaces::new_id;
 
 use super::editor::parse_form;
 use super::{form_response, heading, permission_notice};
