@@ -1,7 +1,7 @@
 //! `rollcall config sync` and `rollcall config import --prune`: make namespaces equal to those of another cluster or of a folder.
 //!
-//! Both work in rounds. A round compares listings without content, and reads only the entries that it writes.
-//! Between two comparisons of everything, a follower updates its listings from the histories of both sides.
+//! Both work in rounds. A round compares listings without content, and reads the entries that it writes.
+//! Between two comparisons of everything, a follower lists nothing, and reads each entry that the history of a side shows as changed.
 
 mod annotations;
 mod changes;
