@@ -1,4 +1,4 @@
-"""Starts Rollcall nodes on loopback addresses, and reads their CPU time, memory and metrics."""
+"""Starts the nodes of Rollcall or of a peer on loopback, and reads their CPU time, memory and metrics."""
 
 import os
 import random
@@ -14,15 +14,45 @@ from pathlib import Path
 from typing import NoReturn
 
 
-class Cluster:
-    """Up to five nodes with one core each, on one CPU."""
+class Nodes:
+    """The processes of one server, which share one CPU."""
+
+    def __init__(self, addresses: list[str], cleanup: ExitStack) -> None:
+        self.addresses, self.cleanup = addresses, cleanup
+        self.folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(dir=os.getenv("TMPDIR", "/var/tmp"))))
+        self.nodes: list[subprocess.Popen[bytes]] = []
+
+    def fail(self, reason: str) -> NoReturn:
+        logs = [line for path in sorted(self.folder.glob("*.log")) for line in path.read_text().splitlines()[-5:]]
+        sys.exit("\n".join([*logs, f"{Path(sys.argv[0]).name}: {reason}"]))
+
+    def pids(self) -> list[int]:
+        return [node.pid for node in self.nodes]
+
+    def cpu_us(self) -> float:
+        return cpu_us(self.pids())
+
+    def compiler_us(self) -> float:
+        """The part of the CPU time that Java's compiler took."""
+        return 0
+
+    def link_bytes(self) -> float:
+        """Only Rollcall counts them."""
+        return 0
+
+    def memory_mib(self) -> float:
+        """The mean resident memory of a node."""
+        pages = [int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in self.pids()]
+        return statistics.mean(pages) * os.sysconf("SC_PAGE_SIZE") / 2**20
+
+
+class Cluster(Nodes):
+    """Up to five Rollcall nodes with one core each."""
 
     def __init__(self, server: str, count: int, cleanup: ExitStack) -> None:
-        self.server, self.cleanup = server, cleanup
-        self.folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(dir=os.getenv("TMPDIR", "/var/tmp"))))
         network, first = f"127.77.{random.randint(0, 255)}", random.randrange(1, 250, 5)
-        self.addresses = [f"{network}.{first + number}" for number in range(count)]
-        self.nodes: list[subprocess.Popen[bytes]] = []
+        super().__init__([f"{network}.{first + number}" for number in range(count)], cleanup)
+        self.server = server
         self.settings: Mapping[str, str] = {}
         # When the cluster will have spread its first replicas, for callers that wait for it.
         self.settled_at = 0.0
@@ -44,9 +74,12 @@ class Cluster:
         command += ["--meta", ",".join(self.addresses)] if len(self.addresses) > 1 else []
         return start(command, self.folder / f"{address}.log", self.cleanup)
 
-    def fail(self, reason: str) -> NoReturn:
-        logs = [line for path in sorted(self.folder.glob("*.log")) for line in path.read_text().splitlines()[-5:]]
-        sys.exit("\n".join([*logs, f"{Path(sys.argv[0]).name}: {reason}"]))
+    def key_file(self) -> str:
+        """Writes a random key for the encryption of links or files."""
+        path = self.folder / "key"
+        path.touch(0o600)
+        path.write_text(os.urandom(32).hex())
+        return str(path)
 
     def metric(self, series: str) -> float:
         """The sum over the nodes."""
@@ -56,16 +89,8 @@ class Cluster:
                 lines += response.read().decode().splitlines()
         return sum(float(line.split()[-1]) for line in lines if line.startswith(f"{series} "))
 
-    def pids(self) -> list[int]:
-        return [node.pid for node in self.nodes]
-
-    def cpu_us(self) -> float:
-        return cpu_us(self.pids())
-
-    def memory_mib(self) -> float:
-        """The mean resident memory of a node."""
-        pages = [int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in self.pids()]
-        return statistics.mean(pages) * os.sysconf("SC_PAGE_SIZE") / 2**20
+    def link_bytes(self) -> float:
+        return self.metric("rollcall_link_sent_bytes_total")
 
 
 def cpu_us(pids: Iterable[int]) -> float:
