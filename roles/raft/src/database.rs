@@ -32,9 +32,11 @@ pub(crate) const SECRET_METADATA: SecretTable<&str> = SecretTable(METADATA);
 pub(crate) const STATE_KEY: &str = "state";
 /// The key of the format version.
 pub(crate) const FORMAT_KEY: &str = "format";
-/// The format version of every encrypted file, so that earlier releases refuse it.
-const ENCRYPTED_FORMAT: u32 = 7;
-/// In an encrypted file, the key of the version that it would have in plain text.
+/// The key of the last version that the rows of the config entries include, while they are behind.
+pub(crate) const DEFERRED_KEY: &str = "config_rows";
+/// The format version of a file that is encrypted or has that key, so that earlier releases refuse it.
+const LATEST_FORMAT: u32 = 7;
+/// In such a file, the key of the version that it would have otherwise.
 const CONTENT_FORMAT_KEY: &str = "content_format";
 /// In an encrypted file, the key of its [`KeyHeader`].
 const ENCRYPTION_KEY: &str = "encryption";
@@ -222,7 +224,7 @@ impl DatabaseSpec {
             Ok(bytes.and_then(|bytes| bytes.try_into().ok()).map(u32::from_le_bytes))
         };
         let format = match read(FORMAT_KEY)? {
-            Some(ENCRYPTED_FORMAT) => read(CONTENT_FORMAT_KEY)?,
+            Some(LATEST_FORMAT) => read(CONTENT_FORMAT_KEY)?,
             format => format,
         };
         match format {
@@ -230,7 +232,7 @@ impl DatabaseSpec {
                 Ok(format)
             }
             Some(found) => {
-                Err(OpenError::Format { path: path.to_owned(), found, known: ENCRYPTED_FORMAT })
+                Err(OpenError::Format { path: path.to_owned(), found, known: LATEST_FORMAT })
             }
             None => Err(self.damaged(path, "the format number is missing")),
         }
@@ -284,9 +286,7 @@ fn write_header(
     format: u32,
 ) -> Result<(), redb::Error> {
     if let Some(header) = header {
-        let mut metadata = write.open_table(METADATA)?;
-        metadata.insert(ENCRYPTION_KEY, header.to_string().as_bytes())?;
-        metadata.insert(FORMAT_KEY, &ENCRYPTED_FORMAT.to_le_bytes()[..])?;
+        write.open_table(METADATA)?.insert(ENCRYPTION_KEY, header.to_string().as_bytes())?;
     }
     set_format(write, format)
 }
@@ -299,14 +299,21 @@ pub(crate) fn read_header(database: &Database) -> Result<Option<KeyHeader>, redb
 }
 
 fn format_key(write: &WriteTransaction) -> Result<&'static str, redb::Error> {
-    let is_encrypted = write.open_table(METADATA)?.get(ENCRYPTION_KEY)?.is_some();
-    Ok(if is_encrypted { CONTENT_FORMAT_KEY } else { FORMAT_KEY })
+    let metadata = write.open_table(METADATA)?;
+    let is_latest =
+        metadata.get(ENCRYPTION_KEY)?.is_some() || metadata.get(DEFERRED_KEY)?.is_some();
+    Ok(if is_latest { CONTENT_FORMAT_KEY } else { FORMAT_KEY })
 }
 
 /// Records the format version of the file's content.
 pub(crate) fn set_format(write: &WriteTransaction, format: u32) -> Result<(), redb::Error> {
     let key = format_key(write)?;
-    write.open_table(METADATA)?.insert(key, &format.to_le_bytes()[..])?;
+    let mut metadata = write.open_table(METADATA)?;
+    match key {
+        FORMAT_KEY => metadata.remove(CONTENT_FORMAT_KEY)?,
+        _ => metadata.insert(FORMAT_KEY, &LATEST_FORMAT.to_le_bytes()[..])?,
+    };
+    metadata.insert(key, &format.to_le_bytes()[..])?;
     Ok(())
 }
 

@@ -5,6 +5,7 @@
 //! resulting state replaces both. Config entries are in neither, but in their own table, and so are their earlier versions.
 
 mod config_store;
+mod deferred_rows;
 mod failure;
 mod history;
 
@@ -22,6 +23,7 @@ use crate::database::{
     DatabaseSpec, METADATA, OpenError, OpenedDatabase, SECRET_METADATA, STATE_KEY, SecretTable,
     begin_write, decode, encode, read_header, read_metadata, set_format,
 };
+use deferred_rows::StoredConfigs;
 use failure::WriteFailure;
 use history::{HistoryUpdate, LatestVersions};
 
@@ -81,6 +83,8 @@ pub struct SettingsStore {
     is_log_upgraded: bool,
     /// The entries in the file.
     configs: ConfigStore,
+    /// What their rows hold, while those are [behind](deferred_rows).
+    rows: Option<ConfigStore>,
     /// The versions that the next write adds to the history.
     staged: Vec<ConfigVersion>,
     latest: LatestVersions,
@@ -130,6 +134,7 @@ impl SettingsStore {
             state_bytes: 0,
             is_log_upgraded: format >= SPEC.upgraded_format,
             configs: ConfigStore::default(),
+            rows: None,
             staged: Vec::new(),
             latest: LatestVersions::default(),
             purges: Purges::default(),
@@ -158,8 +163,11 @@ impl SettingsStore {
         directory.join(SPEC.file).try_exists().unwrap_or(true)
     }
 
-    /// Closes an encrypted file, which spares its next start a repair after the check. A later write reopens it.
-    pub fn close_if_encrypted(&mut self) {
+    /// Writes the deferred rows. Closes an encrypted file, which spares its next start a repair after the check.
+    /// A later write reopens it.
+    pub fn finish(&mut self) {
+        // After a failure, the next start takes the entries from the history.
+        let _ = self.write_deferred_rows();
         self.database.take_if(|it| read_header(it).is_ok_and(|header| header.is_some()));
     }
 
@@ -180,6 +188,9 @@ impl SettingsStore {
 
     /// A view of the history, or `None` before it begins. It must not be held across a write.
     pub fn history(&mut self) -> Result<Option<HistoryReader>, redb::Error> {
+        if self.rows.is_some() {
+            self.write_deferred_rows()?;
+        }
         let database = self.take_database()?;
         HistoryReader::open(self.database.insert(database), &self.cipher, self.configs.cursor())
     }
@@ -194,6 +205,7 @@ impl SettingsStore {
         let Some(cursor) = self.configs.cursor().filter(|it| it.history == history) else {
             return Ok(());
         };
+        self.write_deferred_rows()?;
         self.attempt(0, |store, database| {
             let write = begin_write(database)?;
             let update = store.history_update(Some(cursor), &|_| 0, retention);
@@ -208,6 +220,36 @@ impl SettingsStore {
         })
     }
 
+    /// Afterwards, the entries do not depend on the history.
+    fn write_deferred_rows(&mut self) -> Result<(), redb::Error> {
+        if self.rows.is_none() && self.failure.is_none() {
+            return Ok(());
+        }
+        self.attempt(0, |store, database| {
+            let write = begin_write(database)?;
+            // A failed write may have set the mark, or removed it.
+            if deferred_rows::is_marked(&write)? {
+                let rows = store.stored_rows(database)?;
+                let (cursor, retention) = (store.configs.cursor(), store.retention);
+                let retention = retention.unwrap_or(HistoryRetention::ALL);
+                history::write(&write, store.history_update(cursor, &|_| 0, retention), [])?;
+                config_store::write_cursor(&write, cursor)?;
+                config_store::write(&write, &store.cipher, &rows, &store.configs)?;
+                set_format(&write, SPEC.extended_format)?;
+                write.commit()?;
+            }
+            store.rows = None;
+            Ok(())
+        })
+    }
+
+    fn stored_rows(&self, database: &Database) -> Result<ConfigStore, redb::Error> {
+        match self.failure {
+            Some(_) => StoredConfigs::read(database, &self.cipher).map(StoredConfigs::into_rows),
+            None => Ok(self.rows.as_ref().unwrap_or(&self.configs).clone()),
+        }
+    }
+
     fn history_update<'a>(
         &'a self,
         cursor: Option<HistoryCursor>,
@@ -215,7 +257,16 @@ impl SettingsStore {
         retention: HistoryRetention,
     ) -> HistoryUpdate<'a> {
         let Self { ref cipher, ref purges, is_purge_due, ref latest, .. } = *self;
-        HistoryUpdate { cipher, cursor, shared, retention, purges, is_purge_due, latest }
+        HistoryUpdate {
+            cipher,
+            cursor,
+            shared,
+            retention,
+            purges,
+            is_purge_due,
+            latest,
+            defers_after: None,
+        }
     }
 
     fn follow_purges(&mut self, state: &MetaState) {
@@ -304,7 +355,7 @@ impl SettingsStore {
             None => MetaState::default(),
         };
         if self.is_log_upgraded {
-            state = state.with_configs(stored.configs.clone());
+            state = state.with_configs(stored.configs.current.clone());
         }
         for (index, bytes) in &stored.commands {
             decode::<MetaCommand>(bytes)
@@ -321,30 +372,46 @@ impl SettingsStore {
             _ if format >= SPEC.record_format => EntryLayout::Record,
             _ => EntryLayout::Legacy,
         };
-        self.configs = stored.configs.with_layout(layout);
+        (self.configs, self.rows) =
+            (stored.configs.current.with_layout(layout), stored.configs.rows);
         Ok(state.with_configs(self.configs.clone()))
     }
 
     /// Writes the entries of `state`, the staged versions, and the format version for a file with them.
+    /// Returns the `rows` if it has left them as they are.
     fn write_configs(
         &mut self,
         write: &WriteTransaction,
-        stored: &ConfigStore,
+        rows: ConfigStore,
         state: &MetaState,
-    ) -> Result<(), redb::Error> {
-        let versions = std::mem::take(&mut self.staged);
-        set_format(write, SPEC.format_for(state.file_format()))?;
+    ) -> Result<Option<ConfigStore>, redb::Error> {
+        let (versions, after) = (std::mem::take(&mut self.staged), state.configs());
         self.follow_purges(state);
-        if let Some(retention) = self.retention
-            && (self.is_purge_due
-                || !versions.is_empty()
-                || stored.cursor() != state.configs().cursor())
+        // A cluster node has its Raft log, and its history can have gaps.
+        let may_defer = self.cluster.is_none()
+            && self.failure.is_none()
+            && !self.is_purge_due
+            && self.retention.is_some_and(|it| it.bytes_max > 0)
+            && deferred_rows::may_defer(&rows, [&self.configs, after], &versions);
+        let was_deferred = deferred_rows::is_marked(write)?;
+        let has_moved = was_deferred || rows.cursor() != after.cursor();
+        if let Some(retention) = self.retention.or(was_deferred.then_some(HistoryRetention::ALL))
+            && (self.is_purge_due || !versions.is_empty() || has_moved)
         {
-            let (cursor, shared) = (state.configs().cursor(), &|it| state.shared_history(it));
+            let shared = &|it| state.shared_history(it);
+            let defers_after = rows.cursor().filter(|_| may_defer).map(|it| it.last_id);
+            let update = self.history_update(after.cursor(), shared, retention);
             let versions = versions.into_iter().map(StoredVersion::Whole);
-            history::write(write, self.history_update(cursor, shared, retention), versions)?;
+            history::write(write, HistoryUpdate { defers_after, ..update }, versions)?;
         }
-        config_store::write(write, &self.cipher, stored, state.configs())
+        if has_moved {
+            config_store::write_cursor(write, after.cursor())?;
+        }
+        set_format(write, SPEC.format_for(state.file_format()))?;
+        if deferred_rows::is_marked(write)? {
+            return Ok(Some(rows));
+        }
+        config_store::write(write, &self.cipher, &rows, after).map(|()| None)
     }
 
     /// Durably writes a command. `after` is the state that results from it.
@@ -407,21 +474,18 @@ impl SettingsStore {
             log.insert(index, &*COMMANDS.seal(&self.cipher, &index, bytes))?;
         }
         drop(log);
-        self.write_configs(&write, &self.configs.clone(), after)?;
+        let rows = self.write_configs(&write, self.stored_rows(database)?, after)?;
         write.commit()?;
-        self.configs = after.configs().clone();
+        (self.configs, self.rows) = (after.configs().clone(), rows);
         (self.next, self.log_bytes) = (next, log_bytes);
         Ok(())
     }
 
     fn write_state(&mut self, database: &Database, state: &MetaState) -> Result<(), redb::Error> {
-        let stored = match self.failure {
-            Some(_) => config_store::read(database, &self.cipher)?,
-            None => self.configs.clone(),
-        };
+        let rows = self.stored_rows(database)?;
         let bytes = SECRET_METADATA.seal(&self.cipher, &STATE_KEY, encode(state));
         let write = begin_write(database)?;
-        self.write_configs(&write, &stored, state)?;
+        let rows = self.write_configs(&write, rows, state)?;
         let mut metadata = write.open_table(METADATA)?;
         metadata.insert(STATE_KEY, &*bytes)?;
         match self.cluster {
@@ -432,7 +496,7 @@ impl SettingsStore {
         write.delete_table(COMMANDS.0)?;
         write.open_table(COMMANDS.0)?;
         write.commit()?;
-        self.configs = state.configs().clone();
+        (self.configs, self.rows) = (state.configs().clone(), rows);
         (self.next, self.log_bytes, self.state_bytes) = (0, 0, bytes.len());
         self.is_log_upgraded = SPEC.format_for(state.file_format()) >= SPEC.upgraded_format;
         Ok(())
@@ -444,7 +508,7 @@ pub struct StoredSettings {
     state: Option<Vec<u8>>,
     cluster: Option<Vec<u8>>,
     commands: Vec<(u64, Vec<u8>)>,
-    configs: ConfigStore,
+    configs: StoredConfigs,
 }
 
 pub(crate) fn read(database: &Database, cipher: &Cipher) -> Result<StoredSettings, redb::Error> {
@@ -459,7 +523,7 @@ pub(crate) fn read(database: &Database, cipher: &Cipher) -> Result<StoredSetting
         state: read_metadata(database, STATE_KEY)?.map(open).transpose()?,
         cluster: read_metadata(database, CLUSTER_KEY)?,
         commands,
-        configs: config_store::read(database, cipher)?,
+        configs: StoredConfigs::read(database, cipher)?,
     })
 }
 

@@ -140,8 +140,8 @@ impl CheckedFile {
         let (header, cipher) = keys.new_file(KeyUse::DataDirectory).unzip();
         let converted = create_atomically(&self.path, |target| {
             let write = begin_write(target)?;
-            write_header(&write, header, self.format)?;
             self.walk(Some((&write, &cipher.unwrap_or_default())))?;
+            write_header(&write, header, self.format)?;
             Ok(write.commit()?)
         });
         converted.map(|()| true).map_err(|error| OpenError::Conversion(self.path.clone(), error))

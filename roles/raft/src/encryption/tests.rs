@@ -17,7 +17,7 @@ use super::*;
 use crate::store::{HistoryRetention, SettingsStore, StoredVersion, VersionBytes};
 
 const MARKER: &str = "q7Zr-marked-Xk2";
-const ALL: HistoryRetention = HistoryRetention { since_ms: 0, bytes_max: u64::MAX };
+const ALL: HistoryRetention = HistoryRetention::ALL;
 const CURSOR: HistoryCursor = HistoryCursor { history: 1, last_id: 2 };
 
 fn keys(current: Option<char>, previous: Option<char>) -> Keyring {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableError, WriteTransaction};
 use rollcall_io::encryption::Cipher;
-use rollcall_meta_core::config_store::{ConfigChange, ConfigEntry, ConfigStore};
+use rollcall_meta_core::config_store::{ConfigChange, ConfigEntry, ConfigStore, HistoryCursor};
 
 use crate::database::{METADATA, SecretTable, decode, encode, read_metadata};
 
@@ -17,7 +17,7 @@ pub(super) const CONFIGS: SecretTable<&[u8]> = SecretTable::new("configs");
 /// The key of the end of the history in the metadata table.
 const CURSOR_KEY: &str = "config_cursor";
 
-/// Reads all entries and the end of their history.
+/// Reads all rows, and the end of the history.
 pub(super) fn read(database: &Database, cipher: &Cipher) -> Result<ConfigStore, redb::Error> {
     let cursor = read_metadata(database, CURSOR_KEY)?.and_then(|it| decode(&it)?);
     Ok(read_entries(database, cipher)?.with_cursor(cursor))
@@ -38,6 +38,14 @@ fn read_entries(database: &Database, cipher: &Cipher) -> Result<ConfigStore, red
     entries.collect()
 }
 
+pub(super) fn write_cursor(
+    write: &WriteTransaction,
+    cursor: Option<HistoryCursor>,
+) -> Result<(), redb::Error> {
+    write.open_table(METADATA)?.insert(CURSOR_KEY, &*encode(&cursor))?;
+    Ok(())
+}
+
 /// Changes the table, which holds `stored`, so that it holds `after`.
 pub(super) fn write(
     write: &WriteTransaction,
@@ -45,9 +53,6 @@ pub(super) fn write(
     stored: &ConfigStore,
     after: &ConfigStore,
 ) -> Result<(), redb::Error> {
-    if stored.cursor() != after.cursor() {
-        write.open_table(METADATA)?.insert(CURSOR_KEY, &*encode(&after.cursor()))?;
-    }
     let mut changes = stored.changes_to(after).peekable();
     if changes.peek().is_none() {
         return Ok(());
@@ -65,7 +70,7 @@ pub(super) fn write(
     Ok(())
 }
 
-fn row_key(entry: &ConfigEntry) -> Vec<u8> {
+pub(super) fn row_key(entry: &ConfigEntry) -> Vec<u8> {
     match entry.gray() {
         Some(_) => encode(&entry.id()),
         None => encode(entry.key()),

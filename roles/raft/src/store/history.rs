@@ -59,6 +59,11 @@ pub struct HistoryRetention {
     pub bytes_max: u64,
 }
 
+impl HistoryRetention {
+    /// Keeps every version.
+    pub const ALL: Self = Self { since_ms: 0, bytes_max: u64::MAX };
+}
+
 /// One record of a stored version, on its way to a node that lacks it.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct VersionBytes {

@@ -5,12 +5,20 @@ use std::collections::BTreeMap;
 
 use rollcall_meta_core::limits;
 
+use super::SummaryRow;
+
 /// What decides whether a version is surplus.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct VersionSize {
     pub(super) id: u64,
     pub(super) bytes: u64,
     pub(super) is_ordinary: bool,
+}
+
+impl VersionSize {
+    pub(super) fn of(SummaryRow { bytes, summary }: &SummaryRow) -> Self {
+        Self { id: summary.id, bytes: *bytes, is_ordinary: summary.gray_name.is_empty() }
+    }
 }
 
 /// By encoded key: the versions that follow the entry's last surplus one, newest first.

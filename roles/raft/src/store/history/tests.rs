@@ -11,7 +11,7 @@ use rollcall_meta_core::{MetaCommand, MetaState, UnfilteredConfigs};
 use super::*;
 use crate::store::SettingsStore;
 
-const ALL: HistoryRetention = HistoryRetention { since_ms: 0, bytes_max: u64::MAX };
+const ALL: HistoryRetention = HistoryRetention::ALL;
 
 /// Two entries take turns. The time of a version is its id.
 fn version(id: u64) -> ConfigVersion {

@@ -16,10 +16,10 @@ use zstd::bulk::Compressor;
 
 use super::latest::{LatestVersions, VersionSize};
 use super::{
-    Bytes, EXTENT_KEY, Extent, HistoryRetention, INDEX, SUMMARIES, StoredVersion, SummaryRow,
-    VERSIONS, records_of, row_of, summary_row,
+    Bytes, EXTENT_KEY, Extent, HistoryRetention, INDEX, SUMMARIES, StoredVersion, VERSIONS,
+    records_of, row_of, summary_row,
 };
-use crate::database::{METADATA, decode, encode};
+use crate::database::{DEFERRED_KEY, METADATA, decode, encode};
 
 /// The ids of the surplus versions. In a file that release 0.5.0 has used, it may name deleted ones.
 pub(super) const SURPLUS: TableDefinition<u64, ()> = TableDefinition::new("config_surplus");
@@ -38,6 +38,8 @@ pub(in crate::store) struct HistoryUpdate<'a> {
     /// Whether the stored versions must be compared with the purges.
     pub(in crate::store) is_purge_due: bool,
     pub(in crate::store) latest: &'a LatestVersions,
+    /// Asks to [defer](crate::store::deferred_rows) the rows of the versions after this id.
+    pub(in crate::store) defers_after: Option<u64>,
 }
 
 /// Adds versions, and deletes what does not belong to the history. Returns whether anything has changed.
@@ -48,6 +50,7 @@ pub(in crate::store) fn write(
 ) -> Result<bool, redb::Error> {
     let mut metadata = write.open_table(METADATA)?;
     let stored = metadata.remove(EXTENT_KEY)?.and_then(|it| decode::<Extent>(it.value()));
+    let deferred_after = metadata.remove(DEFERRED_KEY)?.and_then(|it| decode(it.value()));
     let shared_id = stored.zip(update.cursor).and_then(|(stored, cursor)| {
         match stored.history == cursor.history {
             true => Some(cursor.last_id),
@@ -70,6 +73,7 @@ pub(in crate::store) fn write(
         extent: Extent { history, expired_id, bytes },
         retention: update.retention,
         newest_id: 0,
+        unindexed_after: deferred_after.or(update.defers_after),
         latest: update.latest,
         new_records: Vec::new(),
         new_summaries: Vec::new(),
@@ -79,31 +83,19 @@ pub(in crate::store) fn write(
         index: write.open_table(INDEX)?,
         surplus: write.open_table(SURPLUS)?,
     };
+    if update.defers_after.is_none() {
+        tables.index_deferred()?;
+    }
     tables.truncate(shared_id.unwrap_or_default())?;
-    let mut added = BTreeMap::<_, Vec<_>>::new();
-    for version in versions {
-        let (summary, whole) = match version {
-            StoredVersion::Whole(it) if !update.purges.covers(&it.key, it.id) => {
-                (it.summary(), Some(encode(&it)))
-            }
-            StoredVersion::Whole(it) => (it.summary().purged(), None),
-            StoredVersion::Purged(it) => (it.purged(), None),
-        };
-        if summary.id <= last_id && update.retention.bytes_max > 0 {
-            let key = encode(&summary.key);
-            let size = tables.insert(&key, summary, whole)?;
-            added.entry(key).or_default().push(size);
-        }
-    }
-    tables.store_rows()?;
-    for (key, sizes) in added {
-        tables.mark_surplus(key, &sizes)?;
-    }
+    tables.add(versions, update.purges, last_id)?;
     for (key, last_id) in update.purges.iter().filter(|_| update.is_purge_due) {
         tables.purge(&encode(key), last_id)?;
     }
     tables.prune()?;
     metadata.insert(EXTENT_KEY, &*encode(&tables.extent))?;
+    if let Some(id) = tables.unindexed_after {
+        metadata.insert(DEFERRED_KEY, &*encode(&id))?;
+    }
     Ok(stored != Some(tables.extent))
 }
 
@@ -113,6 +105,8 @@ struct HistoryWriter<'a> {
     retention: HistoryRetention,
     /// No table has a higher id.
     newest_id: u64,
+    /// The later versions are not in the index yet, and not marked as surplus.
+    unindexed_after: Option<u64>,
     latest: &'a LatestVersions,
     /// The rows that are not in their tables yet.
     new_records: Vec<((u64, u32), Vec<u8>)>,
@@ -126,6 +120,53 @@ struct HistoryWriter<'a> {
 }
 
 impl HistoryWriter<'_> {
+    fn add(
+        &mut self,
+        versions: impl IntoIterator<Item = StoredVersion>,
+        purges: &Purges,
+        last_id: u64,
+    ) -> Result<(), redb::Error> {
+        let mut added = BTreeMap::<_, Vec<_>>::new();
+        for version in versions {
+            let (summary, whole) = match version {
+                StoredVersion::Whole(it) if !purges.covers(&it.key, it.id) => {
+                    (it.summary(), Some(encode(&it)))
+                }
+                StoredVersion::Whole(it) => (it.summary().purged(), None),
+                StoredVersion::Purged(it) => (it.purged(), None),
+            };
+            if summary.id <= last_id && self.retention.bytes_max > 0 {
+                let key = encode(&summary.key);
+                let size = self.insert(&key, summary, whole)?;
+                if self.unindexed_after.is_none() {
+                    self.index.insert((&*key, size.id), ())?;
+                    added.entry(key).or_default().push(size);
+                }
+            }
+        }
+        self.store_rows()?;
+        added.into_iter().try_for_each(|(key, sizes)| self.mark_surplus(key, &sizes))
+    }
+
+    fn index_deferred(&mut self) -> Result<(), redb::Error> {
+        let Some(indexed_id) = self.unindexed_after.take() else {
+            return Ok(());
+        };
+        let mut added = BTreeMap::<_, Vec<_>>::new();
+        for row in self.summaries.range(indexed_id.saturating_add(1)..)? {
+            let (id, row) = row?;
+            let row = row_of(self.cipher, id.value(), row.value())?;
+            added.entry(encode(&row.summary.key)).or_default().push(VersionSize::of(&row));
+        }
+        for (key, sizes) in added {
+            for size in &sizes {
+                self.index.insert((&*key, size.id), ())?;
+            }
+            self.mark_surplus(key, &sizes)?;
+        }
+        Ok(())
+    }
+
     /// `whole` is the encoded version, unless it is purged. The rows of the newest versions wait for [`Self::store_rows`].
     fn insert(
         &mut self,
@@ -149,7 +190,6 @@ impl HistoryWriter<'_> {
         }
         let (size, row) = self.charge_summary(key, summary, bytes);
         self.new_summaries.push((id, row));
-        self.index.insert((key, id), ())?;
         if !is_newest {
             self.store_rows()?;
         }
@@ -245,8 +285,7 @@ impl HistoryWriter<'_> {
                 }
                 break;
             }
-            let SummaryRow { bytes, summary } = summary_row(&self.summaries, self.cipher, id)?;
-            versions.push(VersionSize { id, bytes, is_ordinary: summary.gray_name.is_empty() });
+            versions.push(VersionSize::of(&summary_row(&self.summaries, self.cipher, id)?));
         }
         Ok(versions)
     }
@@ -284,6 +323,11 @@ impl HistoryWriter<'_> {
 
     fn prune(&mut self) -> Result<(), redb::Error> {
         while let Some(id) = self.next_to_delete()? {
+            // The deferred versions may be surplus, or make others so.
+            if self.unindexed_after.is_some() && self.surplus.get(id)?.is_none() {
+                self.index_deferred()?;
+                continue;
+            }
             self.remove(id)?;
             self.extent.expired_id = self.extent.expired_id.max(id);
         }
