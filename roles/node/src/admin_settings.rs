@@ -323,7 +323,7 @@ impl AdminSettings {
             tracing::warn!(target: "rollcall::control", reason, "stopping before the operator settings are saved; a restart without the cluster would use older ones");
         } else if !is_hurried() {
             let store = Arc::clone(&self.store);
-            let close = move || store.try_lock().map(|mut it| it.finish()).is_ok();
+            let close = move || store.lock().unwrap_or_else(PoisonError::into_inner).finish();
             rt::timeout(FINAL_SAVE_TIMEOUT, rt::spawn_blocking(close)).await;
         }
     }

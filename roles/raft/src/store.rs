@@ -85,6 +85,8 @@ pub struct SettingsStore {
     configs: ConfigStore,
     /// What their rows hold, while those are [behind](deferred_rows).
     rows: Option<ConfigStore>,
+    /// The node is stopping, so no further rows are deferred.
+    is_finished: bool,
     /// The versions that the next write adds to the history.
     staged: Vec<ConfigVersion>,
     latest: LatestVersions,
@@ -135,6 +137,7 @@ impl SettingsStore {
             is_log_upgraded: format >= SPEC.upgraded_format,
             configs: ConfigStore::default(),
             rows: None,
+            is_finished: false,
             staged: Vec::new(),
             latest: LatestVersions::default(),
             purges: Purges::default(),
@@ -166,8 +169,12 @@ impl SettingsStore {
     /// Writes the deferred rows. Closes an encrypted file, which spares its next start a repair after the check.
     /// A later write reopens it.
     pub fn finish(&mut self) {
-        // After a failure, the next start takes the entries from the history.
-        let _ = self.write_deferred_rows();
+        self.is_finished = true;
+        if let Err(error) = self.write_deferred_rows()
+            && self.rows.is_some()
+        {
+            tracing::warn!(target: "rollcall::control", %error, "cannot complete the settings file; no change is lost, but earlier releases cannot open it");
+        }
         self.database.take_if(|it| read_header(it).is_ok_and(|header| header.is_some()));
     }
 
@@ -205,6 +212,7 @@ impl SettingsStore {
         let Some(cursor) = self.configs.cursor().filter(|it| it.history == history) else {
             return Ok(());
         };
+        self.retention = Some(retention);
         self.write_deferred_rows()?;
         self.attempt(0, |store, database| {
             let write = begin_write(database)?;
@@ -225,7 +233,7 @@ impl SettingsStore {
         if self.rows.is_none() && self.failure.is_none() {
             return Ok(());
         }
-        self.attempt(0, |store, database| {
+        self.attempt(self.unwritten_bytes(&self.configs), |store, database| {
             let write = begin_write(database)?;
             // A failed write may have set the mark, or removed it.
             if deferred_rows::is_marked(&write)? {
@@ -241,6 +249,10 @@ impl SettingsStore {
             store.rows = None;
             Ok(())
         })
+    }
+
+    fn unwritten_bytes(&self, after: &ConfigStore) -> usize {
+        config_store::changed_bytes(self.rows.as_ref().unwrap_or(&self.configs), after)
     }
 
     fn stored_rows(&self, database: &Database) -> Result<ConfigStore, redb::Error> {
@@ -391,6 +403,7 @@ impl SettingsStore {
         let may_defer = self.cluster.is_none()
             && self.failure.is_none()
             && !self.is_purge_due
+            && !self.is_finished
             && self.retention.is_some_and(|it| it.bytes_max > 0)
             && deferred_rows::may_defer(&rows, [&self.configs, after], &versions);
         let was_deferred = deferred_rows::is_marked(write)?;
@@ -430,7 +443,7 @@ impl SettingsStore {
         after: &MetaState,
     ) -> Result<(), SettingsWriteError> {
         let commands = commands.filter(|_| self.failure.is_none());
-        let bytes = self.state_bytes + config_store::changed_bytes(&self.configs, after.configs());
+        let bytes = self.state_bytes + self.unwritten_bytes(after.configs());
         let written = self.attempt(bytes, |store, database| match commands {
             Some(commands) => store.write(database, commands, after),
             None => store.write_state(database, after),

@@ -129,7 +129,10 @@ fn a_draft_a_sweep_a_reader_and_a_stop_each_write_the_rows() {
             node.store.amend_history(1, [], HistoryRetention { bytes_max: 0, ..ALL }).expect("room")
         },
         &|node| assert_eq!(node.ids_of(5), [23, 11, 6]),
-        &|node| node.store.finish(),
+        &|node| {
+            node.store.finish();
+            node.write(burst("late"));
+        },
     ];
     for end in ends {
         let mut node = Node::start(ALL);
