@@ -195,9 +195,6 @@ impl SettingsStore {
 
     /// A view of the history, or `None` before it begins. It must not be held across a write.
     pub fn history(&mut self) -> Result<Option<HistoryReader>, redb::Error> {
-        if self.rows.is_some() {
-            self.write_deferred_rows()?;
-        }
         let database = self.take_database()?;
         HistoryReader::open(self.database.insert(database), &self.cipher, self.configs.cursor())
     }

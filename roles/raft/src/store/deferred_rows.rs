@@ -19,11 +19,6 @@ use super::config_store::{self, changed_bytes, row_key};
 use super::history::HistoryReader;
 use crate::database::{DEFERRED_KEY, METADATA, decode, read_metadata};
 
-/// A write with this many versions begins a burst.
-const BURST_VERSIONS_MIN: usize = 16;
-/// Limits the versions that a start applies.
-const DEFERRED_VERSIONS_MAX: u64 = 4_096;
-
 /// The config entries of a file.
 pub(super) struct StoredConfigs {
     pub(super) current: ConfigStore,
@@ -68,12 +63,13 @@ pub(super) fn may_defer(
     let Some((stored, end)) = rows.cursor().zip(after.cursor()) else {
         return false;
     };
-    let versions_min = if before.cursor() == Some(stored) { BURST_VERSIONS_MIN } else { 1 };
+    let begins_burst = before.cursor() == Some(stored);
+    let versions_min = if begins_burst { limits::CONFIG_BURST_VERSIONS_MIN } else { 1 };
     if versions.len() < versions_min
         || before.cursor().map(|it| it.last_id + versions.len() as u64) != Some(end.last_id)
         || after.layout() != EntryLayout::Extended
         || stored.history != end.history
-        || end.last_id.saturating_sub(stored.last_id) > DEFERRED_VERSIONS_MAX
+        || end.last_id.saturating_sub(stored.last_id) > limits::CONFIG_DEFERRED_VERSIONS_MAX
         || changed_bytes(rows, after) > limits::CONFIG_SAVE_BYTES
     {
         return false;

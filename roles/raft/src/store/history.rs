@@ -13,7 +13,7 @@ mod writer;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use redb::{
     Database, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata,
@@ -27,9 +27,10 @@ use rollcall_meta_core::config_store::{
 use rollcall_meta_core::limits;
 use serde::{Deserialize, Serialize};
 
-use crate::database::{SecretTable, TableWalk, decode, encode, read_metadata};
+use crate::database::{DEFERRED_KEY, SecretTable, TableWalk, decode, encode, read_metadata};
 
 pub(super) use latest::LatestVersions;
+use latest::VersionSize;
 pub(super) use writer::{HistoryUpdate, write};
 
 type Bytes = &'static [u8];
@@ -138,6 +139,21 @@ fn row_of(cipher: &Cipher, id: u64, stored: &[u8]) -> Result<SummaryRow, redb::E
     parse_row(&SUMMARIES.open(cipher, &id, stored)?)
 }
 
+/// The versions after an id, oldest first, by the encoded key of their entry.
+fn versions_after(
+    summaries: &impl ReadableTable<u64, Bytes>,
+    cipher: &Cipher,
+    id: u64,
+) -> Result<BTreeMap<Vec<u8>, Vec<VersionSize>>, redb::Error> {
+    let mut versions = BTreeMap::<_, Vec<_>>::new();
+    for row in summaries.range(id.saturating_add(1)..)? {
+        let (id, row) = row?;
+        let row = row_of(cipher, id.value(), row.value())?;
+        versions.entry(encode(&row.summary.key)).or_default().push(VersionSize::of(&row));
+    }
+    Ok(versions)
+}
+
 fn parse_row(bytes: &[u8]) -> Result<SummaryRow, redb::Error> {
     let mut row: SummaryRow = decode(bytes).ok_or_else(damaged)?;
     let used = bincode::serialized_size(&row).ok().and_then(|it| usize::try_from(it).ok());
@@ -164,6 +180,8 @@ pub struct HistoryReader {
     versions: ReadOnlyTable<(u64, u32), Bytes>,
     summaries: ReadOnlyTable<u64, Bytes>,
     index: ReadOnlyTable<(Bytes, u64), ()>,
+    /// The versions whose rows in the index are [deferred](super::deferred_rows).
+    unindexed: BTreeMap<Vec<u8>, Vec<VersionSize>>,
 }
 
 impl HistoryReader {
@@ -178,14 +196,42 @@ impl HistoryReader {
             return Ok(None);
         };
         let read = database.begin_read()?;
+        let summaries = read.open_table(SUMMARIES.0)?;
+        let indexed_id = read_metadata(database, DEFERRED_KEY)?.and_then(|it| decode(&it));
         Ok(Some(Self {
             cipher: cipher.clone(),
             extent,
             last_id: cursor.last_id,
             versions: read.open_table(VERSIONS.0)?,
-            summaries: read.open_table(SUMMARIES.0)?,
             index: read.open_table(INDEX)?,
+            unindexed: versions_after(&summaries, cipher, indexed_id.unwrap_or(u64::MAX))?,
+            summaries,
         }))
+    }
+
+    /// A failed write may have left versions from this id on.
+    fn end_id(&self) -> u64 {
+        self.last_id.saturating_add(1)
+    }
+
+    /// The number of versions before [`Self::end_id`].
+    fn count(&self) -> Result<u64, redb::Error> {
+        let refused = self.summaries.range(self.end_id()..)?.count();
+        Ok(self.summaries.len()?.saturating_sub(refused as u64))
+    }
+
+    /// The ids of an entry's versions within a range, in ascending order.
+    fn ids_of(
+        &self,
+        key: &ConfigKey,
+        ids: Range<u64>,
+    ) -> Result<impl DoubleEndedIterator<Item = Result<u64, redb::Error>>, redb::Error> {
+        let end = ids.end.min(self.end_id());
+        let (key, ids) = (encode(key), ids.start.min(end)..end);
+        let indexed = self.index.range((&*key, ids.start)..(&*key, ids.end))?;
+        let later = self.unindexed.get(&key).into_iter().flatten().map(|it| it.id);
+        let later = later.filter(move |id| ids.contains(id)).map(Ok);
+        Ok(indexed.map(|it| Ok(it?.0.value().1)).chain(later))
     }
 
     /// The random number of this history.
@@ -199,12 +245,11 @@ impl HistoryReader {
         query: &VersionQuery,
         deleted: &DeletedNamespaces,
     ) -> Result<VersionPage, redb::Error> {
-        // A failed write may have left a later version.
-        let below = query.below.unwrap_or(u64::MAX).min(self.last_id.saturating_add(1));
+        let below = query.below.unwrap_or(u64::MAX).min(self.end_id());
         let limit = query.limit.min(limits::CONFIG_VERSIONS_PAGE_MAX);
         let mut page = VersionPage::default();
         let Some(key) = &query.key else {
-            page.total = usize::try_from(self.summaries.len()?).unwrap_or(usize::MAX);
+            page.total = usize::try_from(self.count()?).unwrap_or(usize::MAX);
             let mut first_ids = BTreeMap::new();
             for row in self.summaries.range(..below)?.rev().skip(query.skip) {
                 if page.versions.len() == limit {
@@ -220,12 +265,11 @@ impl HistoryReader {
             }
             return Ok(page);
         };
-        let (first_id, key) = (self.first_id(key, deleted)?, encode(key));
-        let ids_below = |id: u64| self.index.range((&*key, first_id.min(id))..(&*key, id));
+        let first_id = self.first_id(key, deleted)?;
+        let ids_below = |id: u64| self.ids_of(key, first_id..id);
         page.total = ids_below(u64::MAX)?.count();
-        for indexed in ids_below(below)?.rev().skip(query.skip).take(limit) {
-            let row = summary_row(&self.summaries, &self.cipher, indexed?.0.value().1)?;
-            page.versions.push(row.summary);
+        for id in ids_below(below)?.rev().skip(query.skip).take(limit) {
+            page.versions.push(summary_row(&self.summaries, &self.cipher, id?)?.summary);
         }
         if let Some(first) = page.versions.first().filter(|_| query.checks_gaps) {
             page.may_lack_later = self.gap(below)?.is_some_and(|it| *it.end() > first.id);
@@ -239,12 +283,11 @@ impl HistoryReader {
         keys: BTreeSet<ConfigKey>,
     ) -> Result<BTreeSet<ConfigKey>, redb::Error> {
         let mut found = BTreeSet::new();
-        if self.summaries.len()? < self.last_id {
+        if self.count()? < self.last_id {
             return Ok(found);
         }
         for key in keys {
-            let encoded = encode(&key);
-            if self.index.range((&*encoded, 0)..(&*encoded, u64::MAX))?.next().is_none() {
+            if self.ids_of(&key, 0..u64::MAX)?.next().is_none() {
                 found.insert(key);
             }
         }
@@ -260,9 +303,8 @@ impl HistoryReader {
         if !cut.has_leftovers {
             return Ok(first_id);
         }
-        let key = encode(key);
-        for indexed in self.index.range((&*key, first_id)..(&*key, u64::MAX))? {
-            let version = summary_row(&self.summaries, &self.cipher, indexed?.0.value().1)?.summary;
+        for id in self.ids_of(key, first_id..u64::MAX)? {
+            let version = summary_row(&self.summaries, &self.cipher, id?)?.summary;
             match (&version.before, &version.after) {
                 _ if !version.gray_name.is_empty() => (),
                 // The entry was created after the cut.

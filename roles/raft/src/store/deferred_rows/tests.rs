@@ -5,11 +5,13 @@ use rollcall_meta_core::config_store::{
     BatchContext, ConfigBatch, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, GrayRule,
     VersionQuery, WriteContext,
 };
+use rollcall_meta_core::limits::{CONFIG_BURST_VERSIONS_MIN, CONFIG_DEFERRED_VERSIONS_MAX};
 use rollcall_meta_core::{MetaCommand, MetaState, UnfilteredConfigs};
 use tempfile::TempDir;
 
 use super::*;
 use crate::database::FORMAT_KEY;
+use crate::database::tests::SmallFileSystem;
 use crate::encryption::CheckedDatabases;
 use crate::store::failure::WriteFailure;
 use crate::store::{HistoryRetention, SPEC, SettingsStore};
@@ -30,7 +32,10 @@ struct Node {
 impl Node {
     /// It has the entries `0` to `9`.
     fn start(retention: HistoryRetention) -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
+        Self::start_in(tempfile::tempdir().expect("a directory"), retention)
+    }
+
+    fn start_in(directory: TempDir, retention: HistoryRetention) -> Self {
         let (store, state) =
             SettingsStore::open(directory.path(), &Keyring::default()).expect("a new file");
         let mut node = Self { directory, store, state, retention, sequence: 0 };
@@ -101,7 +106,8 @@ fn put(entry: ConfigEntry) -> ConfigCommand {
 
 /// Changes and adds entries, some of them twice.
 fn burst(content: &str) -> impl Iterator<Item = ConfigCommand> {
-    (0..BURST_VERSIONS_MIN).map(move |it| put(entry(5 + it % 12, &format!("{content} {it}"))))
+    (0..CONFIG_BURST_VERSIONS_MIN)
+        .map(move |it| put(entry(5 + it % 12, &format!("{content} {it}"))))
 }
 
 #[test]
@@ -121,14 +127,13 @@ fn deferred_changes_removals_and_gray_versions_survive_a_crash_and_a_new_key() {
 }
 
 #[test]
-fn a_draft_a_sweep_a_reader_and_a_stop_each_write_the_rows() {
+fn a_draft_a_sweep_and_a_stop_each_write_the_rows() {
     let draft = || put(entry(1, "draft").into_draft("ann", "", "").expect("a small draft"));
-    let ends: [&dyn Fn(&mut Node); 4] = [
+    let ends: [&dyn Fn(&mut Node); 3] = [
         &|node| node.write(burst("b").chain([draft()])),
         &|node| {
             node.store.amend_history(1, [], HistoryRetention { bytes_max: 0, ..ALL }).expect("room")
         },
-        &|node| assert_eq!(node.ids_of(5), [23, 11, 6]),
         &|node| {
             node.store.finish();
             node.write(burst("late"));
@@ -142,6 +147,40 @@ fn a_draft_a_sweep_a_reader_and_a_stop_each_write_the_rows() {
 
         assert_eq!(node.format_after_crash(), WHOLE);
     }
+}
+
+#[test]
+fn a_reader_finds_the_deferred_versions_without_a_write() {
+    let mut node = Node::start(ALL);
+    node.write(burst("a"));
+    let keys = |numbers: &[usize]| numbers.iter().map(|it| entry(*it, "x").key().clone()).collect();
+
+    let history = node.store.history().expect("a sound file").expect("a history");
+
+    assert_eq!(history.never_stored(keys(&[0, 16, 17])).expect("a sound file"), keys(&[17]));
+    let key = Some(entry(5, "x").key().clone());
+    let query = VersionQuery { key, below: Some(23), limit: 1, ..VersionQuery::default() };
+    let page = history.page(&query, &Default::default()).expect("a sound file");
+    assert_eq!((page.total, Vec::from_iter(page.versions.iter().map(|it| it.id))), (3, vec![11]));
+    assert_eq!(node.ids_of(5), [23, 11, 6]);
+    assert_eq!(node.format_after_crash(), DEFERRED);
+}
+
+#[test]
+#[ignore = "system tier: needs root to mount a file system"]
+fn a_disk_that_fills_during_a_burst_loses_nothing_and_leaves_the_history_readable() {
+    let disk = SmallFileSystem::mount();
+    let mut node = Node::start_in(tempfile::tempdir_in(disk.path()).expect("a directory"), ALL);
+    node.write(burst("a").chain([put(entry(1, &"x".repeat(500 << 10)))]));
+    disk.fill();
+
+    node.store.amend_history(1, [], ALL).expect_err("no room for the rows");
+
+    assert_eq!(node.ids_of(5), [23, 11, 6]);
+    assert_eq!(node.format_after_crash(), DEFERRED);
+    disk.free();
+    node.store.amend_history(1, [], ALL).expect("room");
+    assert_eq!(node.format_after_crash(), WHOLE);
 }
 
 #[test]
@@ -161,7 +200,9 @@ fn a_burst_on_one_entry_does_not_evict_the_versions_of_the_others() {
     let mut node = Node::start(HistoryRetention { bytes_max: 100_000, ..ALL });
 
     for round in 0..20 {
-        node.write((0..BURST_VERSIONS_MIN).map(|it| put(entry(1, &format!("{round} {it}")))));
+        node.write(
+            (0..CONFIG_BURST_VERSIONS_MIN).map(|it| put(entry(1, &format!("{round} {it}")))),
+        );
         node.format_after_crash();
     }
 
@@ -172,7 +213,7 @@ fn a_burst_on_one_entry_does_not_evict_the_versions_of_the_others() {
 #[test]
 fn a_long_burst_writes_the_rows_in_between() {
     let mut node = Node::start(ALL);
-    let count = DEFERRED_VERSIONS_MAX as usize / BURST_VERSIONS_MIN;
+    let count = CONFIG_DEFERRED_VERSIONS_MAX as usize / CONFIG_BURST_VERSIONS_MIN;
     node.write((0..count).map(|it| it.to_string()).flat_map(|it| Vec::from_iter(burst(&it))));
     assert_eq!(node.format_after_crash(), DEFERRED);
 
@@ -195,6 +236,13 @@ fn a_burst_that_was_refused_after_it_reached_the_disk_is_undone() {
         (node.store.configs, node.state) = (before.configs().clone(), before);
         node.store.latest.clear();
         WriteFailure::record(&mut node.store.failure, 0);
+        let history = node.store.history().expect("a sound file").expect("a history");
+        let total = |key| {
+            let query = VersionQuery { key, ..VersionQuery::default() };
+            history.page(&query, &Default::default()).expect("a sound file").total
+        };
+        assert_eq!([None, Some(entry(99, "x").key().clone())].map(total), [10, 0]);
+        drop(history);
 
         end(&mut node);
 

@@ -17,7 +17,7 @@ use zstd::bulk::Compressor;
 use super::latest::{LatestVersions, VersionSize};
 use super::{
     Bytes, EXTENT_KEY, Extent, HistoryRetention, INDEX, SUMMARIES, StoredVersion, VERSIONS,
-    records_of, row_of, summary_row,
+    records_of, row_of, summary_row, versions_after,
 };
 use crate::database::{DEFERRED_KEY, METADATA, decode, encode};
 
@@ -152,13 +152,7 @@ impl HistoryWriter<'_> {
         let Some(indexed_id) = self.unindexed_after.take() else {
             return Ok(());
         };
-        let mut added = BTreeMap::<_, Vec<_>>::new();
-        for row in self.summaries.range(indexed_id.saturating_add(1)..)? {
-            let (id, row) = row?;
-            let row = row_of(self.cipher, id.value(), row.value())?;
-            added.entry(encode(&row.summary.key)).or_default().push(VersionSize::of(&row));
-        }
-        for (key, sizes) in added {
+        for (key, sizes) in versions_after(&self.summaries, self.cipher, indexed_id)? {
             for size in &sizes {
                 self.index.insert((&*key, size.id), ())?;
             }
