@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use memchr::memmem::Finder;
 use rollcall_meta_core::config_store::{ConfigEntry, ConfigStore, DEFAULT_NAMESPACE};
 use rollcall_protocol::refusal::Refusal;
 
@@ -141,49 +142,56 @@ fn labels(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|it| !it.is_empty())
 }
 
-/// The texts between the wildcards of a pattern. Matching takes linear time, because the text can
-/// be a megabyte long.
+/// A pattern in which `*` stands for any text. Matching takes linear time, because the text can be a megabyte long.
 #[derive(Debug)]
-struct Wildcards<'a>(Vec<&'a str>);
+enum Wildcards<'a> {
+    Literal(&'a str),
+    /// The texts before the first wildcard, between wildcards, and after the last.
+    Parts(&'a str, Vec<Finder<'a>>, &'a str),
+}
 
 impl<'a> Wildcards<'a> {
     fn new(pattern: &'a str, has_wildcards: bool) -> Self {
-        Self(match pattern.trim() {
-            "" => Vec::new(),
-            _ if has_wildcards => pattern.split('*').collect(),
-            _ => vec![pattern],
-        })
+        if pattern.trim().is_empty() {
+            return Self::Parts("", Vec::new(), "");
+        }
+        let Some((first, rest)) = pattern.split_once('*').filter(|_| has_wildcards) else {
+            return Self::Literal(pattern);
+        };
+        let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
+        let middle = middle.split('*').filter(|it| !it.is_empty());
+        Self::Parts(first, middle.map(Finder::new).collect(), last)
     }
 
     /// The only text that matches, if there is no wildcard.
     fn literal(&self) -> Option<&'a str> {
-        if let [whole] = self.0[..] { Some(whole) } else { None }
+        if let Self::Literal(whole) = *self { Some(whole) } else { None }
     }
 
     /// What every match begins with.
     fn prefix(&self) -> &'a str {
-        self.0.first().copied().unwrap_or_default()
+        let (Self::Literal(prefix) | Self::Parts(prefix, ..)) = *self;
+        prefix
     }
 
     fn matches_all(&self) -> bool {
-        self.0.iter().all(|it| it.is_empty())
+        matches!(self, Self::Parts("", middle, "") if middle.is_empty())
     }
 
     fn matches(&self, text: &str) -> bool {
-        match self.0[..] {
-            [] => true,
-            [whole] => whole == text,
-            [first, ref middle @ .., last] => {
-                let rest = text.strip_prefix(first).and_then(|it| it.strip_suffix(last));
-                let mut middle = middle.iter().filter(|it| !it.is_empty());
-                // `contains` is several times faster than a search for the position.
-                let final_part = middle.next_back();
-                let rest = rest.and_then(|rest| {
-                    middle.try_fold(rest, |rest, part| Some(rest.split_once(*part)?.1))
-                });
-                rest.is_some_and(|rest| final_part.is_none_or(|part| rest.contains(*part)))
+        let (rest, middle) = match self {
+            Self::Literal(whole) => return *whole == text,
+            // Comparing with an empty text still costs a call.
+            Self::Parts("", middle, "") => (Some(text), middle),
+            Self::Parts(first, middle, last) => {
+                (text.strip_prefix(first).and_then(|it| it.strip_suffix(last)), middle)
             }
+        };
+        let mut rest = rest.map(str::as_bytes);
+        for part in middle {
+            rest = rest.and_then(|it| it.get(part.find(it)? + part.needle().len()..));
         }
+        rest.is_some()
     }
 }
 
@@ -251,10 +259,11 @@ mod tests {
     fn a_wildcard_matches_any_text_and_the_rest_must_be_equal() {
         let matches = |pattern| Wildcards::new(pattern, true).matches("app-dev.yml");
 
-        for pattern in ["", "*", "**", "app-dev.yml", "app*", "*.yml", "a*-*v*l"] {
+        for pattern in ["", "*", "**", "app-dev.yml", "app*", "*.yml", "a*-*v*l", "*p*p*", "*dev**"]
+        {
             assert!(matches(pattern), "{pattern}");
         }
-        for pattern in ["app", "dev*", "*dev", "*yml*dev*", "app-dev*dev.yml"] {
+        for pattern in ["app", "dev*", "*dev", "*yml*dev*", "app-dev*dev.yml", "*pp*p*", "*l*l"] {
             assert!(!matches(pattern), "{pattern}");
         }
         assert!(!Wildcards::new("app*", false).matches("app-dev.yml"));
