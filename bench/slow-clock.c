@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <linux/futex.h>
 #include <linux/io_uring.h>
+#include <pthread.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
@@ -31,6 +32,7 @@ static Time time_of(long nanos) { return (Time){nanos / SECOND, nanos % SECOND};
 static long factor(void) { return *start ? FACTOR : 1; }
 // A very long timeout would overflow.
 static Time stretched(const Time *time) { return time->tv_sec > 86400 ? *time : time_of(nanos(time) * factor()); }
+static Time real_deadline(const Time *slow) { return time_of(*start + (nanos(slow) - *start) * factor()); }
 
 int clock_gettime(clockid_t id, Time *time) {
     if (!start) set_up();
@@ -50,6 +52,12 @@ int timerfd_settime(int fd, int flags, const struct itimerspec *timer, struct it
 
 int epoll_wait(int fd, struct epoll_event *events, int count, int ms) {
     return epoll_pwait(fd, events, count, ms > 0 && ms < 1000000 ? ms * factor() : ms, 0);
+}
+
+// Only the allocator's background threads call this, with the monotonic clock. They would spin on a deadline in the past.
+int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, const Time *deadline) {
+    Time real = real_deadline(deadline);
+    return pthread_cond_clockwait(condition, mutex, CLOCK_MONOTONIC, &real);
 }
 
 static Ring map_ring(int fd, const struct io_uring_params *params) {
@@ -77,7 +85,7 @@ long syscall(long number, long a, long b, long c, long d, long e, long f) {
     if (!start) set_up();
     Time times[TIMEOUTS_MAX];
     if (number == SYS_futex && (b & FUTEX_CMD_MASK) == FUTEX_WAIT_BITSET && d) {
-        times[0] = time_of(*start + (nanos((Time *)d) - *start) * factor());
+        times[0] = real_deadline((Time *)d);
         d = (long)times;
     }
     unsigned fd = a;
