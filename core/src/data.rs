@@ -30,6 +30,7 @@ mod memory;
 mod outbox;
 mod persistent;
 mod pinned;
+mod prefetch;
 mod previous_processes;
 mod queries;
 mod recent_changes;

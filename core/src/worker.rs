@@ -352,22 +352,28 @@ impl<R> WorkerMachine<R> {
     /// Handles the messages of other cores, then the commands of the control executor.
     fn read_channels(&mut self, host: &mut impl WorkerHost<Request = R>) -> bool {
         let mut commands = Vec::new();
-        let has_received = host.receive(|engine, input| match input {
-            ChannelInput::Sibling(core, SiblingMessage::Session(message)) => {
-                engine.enqueue(session::Event::FromCore { core, message });
+        let has_received = host.receive(|engine, input| {
+            if !matches!(input, ChannelInput::Sibling(_, SiblingMessage::FromNode(..))) {
+                self.peers.handle_forwarded(engine);
             }
-            ChannelInput::Sibling(_, SiblingMessage::FromNode(node, message)) => {
-                engine.on_peer_message(node, message);
+            match input {
+                ChannelInput::Sibling(core, SiblingMessage::Session(message)) => {
+                    engine.enqueue(session::Event::FromCore { core, message });
+                }
+                ChannelInput::Sibling(_, SiblingMessage::FromNode(node, message)) => {
+                    self.peers.on_forwarded(engine, node, message);
+                }
+                ChannelInput::Sibling(_, SiblingMessage::LinkedFrom(sender)) => {
+                    self.lease_events.push(LeaseEvent::Linked(sender.node));
+                    engine.on_linked_from(sender);
+                }
+                ChannelInput::Sibling(_, SiblingMessage::Lease(message)) => {
+                    self.lease_events.push(LeaseEvent::Message(message));
+                }
+                ChannelInput::Control(command) => commands.push(command),
             }
-            ChannelInput::Sibling(_, SiblingMessage::LinkedFrom(sender)) => {
-                self.lease_events.push(LeaseEvent::Linked(sender.node));
-                engine.on_linked_from(sender);
-            }
-            ChannelInput::Sibling(_, SiblingMessage::Lease(message)) => {
-                self.lease_events.push(LeaseEvent::Message(message));
-            }
-            ChannelInput::Control(command) => commands.push(command),
         });
+        self.peers.handle_forwarded(host.engine_mut());
         if !self.lease_events.is_empty() {
             self.lease_events.drain(..).for_each(|event| table::on_lease_event(host, event));
             self.lease_events.shrink_to(limits::CORE_BATCH_REUSE_MAX);

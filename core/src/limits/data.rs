@@ -74,3 +74,6 @@ pub const JOURNAL_SEGMENTS_MAX: usize = 64;
 /// While providers return from a lost session node, a core pauses this long for each stored publisher before
 /// it measures them again. The scans then take about a hundredth of its time.
 pub const RETURNING_SCAN_PAUSE_PER_PUBLISHER: Duration = Duration::from_micros(5);
+
+/// The number of registrations whose memory is loaded together, so that their cache misses overlap.
+pub const PREFETCH_BATCH: usize = 16;

@@ -4,7 +4,7 @@
 //! outgoing message uses the links of the sending core.
 
 use std::sync::Arc;
-use std::vec;
+use std::{array, vec};
 
 use rollcall_cluster::arrival::PeerArrival;
 use rollcall_cluster::exchange::{ToData, ToSession};
@@ -14,6 +14,7 @@ use rollcall_protocol::model::names::{CoreId, Incarnation, NodeId};
 
 use super::follower_batches::FollowerBatches;
 use super::{ClusterTopology, SiblingMessage, WorkerEffect, WorkerHost, table, turn_time};
+use crate::engine::{Engine, Observer};
 use crate::leases::homes::{HomeCandidate, Homes};
 use crate::leases::{LeaseEvent, LeaseMessage};
 use crate::limits;
@@ -30,6 +31,8 @@ pub(super) struct PeerDriver {
     /// The nodes that this node cannot reach while it is isolated.
     unreachable: Vec<NodeId>,
     batches: FollowerBatches,
+    /// Messages that other cores have passed on, up to a batch. It is empty between reads of the channels.
+    forwarded: Vec<(NodeId, Box<PeerMessage>)>,
 }
 
 impl PeerDriver {
@@ -37,6 +40,7 @@ impl PeerDriver {
         Self {
             cores,
             unhandled: None,
+            forwarded: Vec::new(),
             sessions: Vec::new(),
             unreachable: Vec::new(),
             batches: FollowerBatches::default(),
@@ -166,10 +170,40 @@ impl PeerDriver {
                 self.unhandled = Some(arrivals);
                 break;
             }
+            if self.cores == 1 && handled % limits::PREFETCH_BATCH == 0 && arrivals.len() > 1 {
+                host.engine().data().prefetch(array::from_fn(|it| {
+                    match arrivals.as_slice().get(it)? {
+                        PeerArrival::Message(_, message) => Some(&**message),
+                        _ => None,
+                    }
+                }));
+            }
             arrivals.next().into_iter().for_each(|arrival| self.on_arrival(host, arrival));
             handled += 1;
         }
         true
+    }
+
+    /// Takes a message that another core has passed on. [`Self::handle_forwarded`] must precede any other input.
+    pub(super) fn on_forwarded(
+        &mut self,
+        engine: &mut Engine<impl Observer>,
+        node: NodeId,
+        message: Box<PeerMessage>,
+    ) {
+        self.forwarded.push((node, message));
+        if self.forwarded.len() == limits::PREFETCH_BATCH {
+            self.handle_forwarded(engine);
+        }
+    }
+
+    pub(super) fn handle_forwarded(&mut self, engine: &mut Engine<impl Observer>) {
+        if self.forwarded.len() > 1 {
+            engine.data().prefetch(array::from_fn(|it| Some(&*self.forwarded.get(it)?.1)));
+        }
+        for (node, message) in self.forwarded.drain(..) {
+            engine.on_peer_message(node, message);
+        }
     }
 
     fn on_arrival(&self, host: &mut impl WorkerHost, arrival: PeerArrival) {

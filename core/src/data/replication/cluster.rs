@@ -2,6 +2,7 @@
 //! replicates. A single node has none of it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hint::black_box;
 use std::sync::Arc;
 
 use rollcall_cluster::digest::ClaimDigest;
@@ -266,6 +267,19 @@ impl ShardCluster {
 
     pub(super) fn roles_mut(&mut self, slot: Slot) -> &mut SlotRoles {
         &mut self.roles[slot.index() / usize::from(self.identity.cores)]
+    }
+
+    /// Loads the state of these slots into the cache. They need not exist.
+    pub(in crate::data) fn prefetch(&self, slots: [Option<Slot>; limits::PREFETCH_BATCH]) {
+        let owned = slots.map(|slot| {
+            black_box(self.table.find_row(slot?)?.epoch);
+            let roles = self.roles.get(slot?.index() / usize::from(self.identity.cores))?;
+            black_box(roles.replica.is_some());
+            roles.owned.as_deref()
+        });
+        for owned in owned.into_iter().flatten() {
+            black_box((owned.epoch, owned.is_resyncing(), owned.replicated_version));
+        }
     }
 
     pub(super) fn owned(&self, slot: Slot) -> Option<&Ownership> {

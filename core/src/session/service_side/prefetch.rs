@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use rollcall_protocol::model::publisher::Publishers;
 
+use crate::limits::PREFETCH_BATCH;
 use crate::session::core_message::{CoreMessage, ToHome};
 use crate::session::event::Event;
 use crate::session::request::ClientRequest;
 
-use super::registrations::{PREFETCH_BATCH, PrefetchTarget, SessionRegistrations};
+use super::registrations::{PrefetchTarget, SessionRegistrations};
 
 /// Prefetches the registrations that these events will change.
 pub(super) fn registrations_of(events: &[Event], registrations: &SessionRegistrations) {

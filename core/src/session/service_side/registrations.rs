@@ -49,8 +49,8 @@ pub(super) use batches::{InstanceRole, ProposedBatch};
 use checks::RejoinCheck;
 use ending::ClaimEnding;
 use graces::ClosedConnections;
+pub(super) use ledger::PrefetchTarget;
 use ledger::{ClaimLedger, ClaimOutcome, WithdrawnClaim};
-pub(super) use ledger::{PREFETCH_BATCH, PrefetchTarget};
 pub(super) use pending::{PendingResponse, RegistrationAction, ResponseKind};
 use sent_away::SentAway;
 use service::ServiceRegistrations;
@@ -183,7 +183,7 @@ impl SessionRegistrations {
     }
 
     /// Prefetches the memory that [`Self::register`] will need.
-    pub(super) fn prefetch(&self, publishes: [Option<PrefetchTarget<'_>>; PREFETCH_BATCH]) {
+    pub(super) fn prefetch(&self, publishes: [Option<PrefetchTarget<'_>>; limits::PREFETCH_BATCH]) {
         self.ledger.prefetch(publishes);
     }
 

@@ -32,7 +32,7 @@ use crate::session::core_message::CountChange;
 use crate::session::refusal::RefusalReason;
 use crate::session::service_side::service_index::ServiceIndex;
 use budget::{Allowance, check_count, check_room, check_update, service_bytes};
-pub(in crate::session) use prefetch::{PREFETCH_BATCH, PrefetchTarget};
+pub(in crate::session) use prefetch::PrefetchTarget;
 pub(super) use rejections::Rollback;
 
 /// The claims of one connection. The registration id comes first, because it is stored inline and

@@ -7,9 +7,7 @@ use rollcall_protocol::model::names::{DataInfoId, RegisterId};
 use rollcall_protocol::model::publisher::Publisher;
 
 use super::ClaimLedger;
-
-/// The number of registrations that are prefetched together.
-pub(in crate::session) const PREFETCH_BATCH: usize = 16;
+use crate::limits::PREFETCH_BATCH;
 
 /// Prefetches these bytes, up to a few cache lines.
 fn prefetch_bytes(bytes: &[u8]) {
