@@ -98,6 +98,15 @@ def cpu_us(pids: Iterable[int]) -> float:
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids) * 1e6
 
 
+def await_quiet(pids: list[int], sample_seconds: float, cpus_max: float = 0.05) -> None:
+    """Waits, for up to 100 samples, until the processes use less than this share of a CPU."""
+    for _ in range(100):
+        before = cpu_us(pids)
+        time.sleep(sample_seconds)
+        if cpu_us(pids) - before < cpus_max * sample_seconds * 1e6:
+            return
+
+
 def start(command: list[str], log: Path, cleanup: ExitStack) -> subprocess.Popen[bytes]:
     with log.open("w") as output:
         process = cleanup.enter_context(subprocess.Popen(command, stdout=output, stderr=output))

@@ -1,8 +1,10 @@
 """Saturates several clusters in turns, each with a `rollcall-bench peak` of its own.
 
 During a turn, the generators of the other clusters are stopped. It lasts from one progress line to the next.
+The speed of a shared host changes within seconds, so small differences need the much shorter turns of `interleave`.
 """
 
+import itertools
 import os
 import re
 import signal
@@ -10,6 +12,7 @@ import statistics
 import sys
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Self
@@ -18,6 +21,8 @@ from .cluster import Nodes, cpu_us, start
 
 # The generator reports every round that is longer than 2 s.
 ROUND_SECONDS = 2.1
+SHORT_TURN_SECONDS = 0.1
+INTERLEAVED_ROUNDS = 3
 PROGRESS = re.compile(r"(\d+) responses/s.*\n")
 WAIT_SECONDS_MAX = 900
 SIZE_OPTIONS = {"query": "--services", "register": "--register-services", "push": "--push-services"}
@@ -72,10 +77,19 @@ class Load:
         self.generator.send_signal(signal.SIGCONT)
         # This round includes the stop.
         self.await_round(rounds + 1)
-        started_at, before = time.monotonic(), self.totals()
-        self.await_round(rounds + 2)
-        seconds, after, rate = time.monotonic() - started_at, self.totals(), self.rates()[-1]
+        self.sample(1)
         self.generator.send_signal(signal.SIGSTOP)
+
+    def follow(self, samples: int) -> None:
+        self.await_round(len(self.rates()) + 1)
+        for _ in range(samples):
+            self.sample(INTERLEAVED_ROUNDS)
+
+    def sample(self, rounds: int) -> None:
+        """Records the cost of the next rounds. One must have just ended."""
+        started_at, before, first = time.monotonic(), self.totals(), len(self.rates())
+        self.await_round(first + rounds)
+        seconds, after, rate = time.monotonic() - started_at, self.totals(), statistics.mean(self.rates()[first:])
         if rate == 0:
             self.cluster.fail("no operation has succeeded in a turn")
         self.costs.append(Cost(rate, *((b - a) / (rate * seconds) for a, b in zip(before, after, strict=True))))
@@ -87,13 +101,28 @@ class Load:
         return statistics.median(a.cpu_us / b.cpu_us for a, b in zip(self.costs, other.costs, strict=True))
 
 
-def take_turns(loads: list[Load], rounds: int) -> None:
+def interleave(loads: list[Load], samples: int) -> None:
+    """A sample spans many turns, so it includes the time in which its cluster is idle."""
+    with ThreadPoolExecutor(len(loads)) as pool:
+        followers = [pool.submit(it.follow, samples) for it in loads]
+        for load in itertools.takewhile(lambda _: not all(it.done() for it in followers), itertools.cycle(loads)):
+            load.generator.send_signal(signal.SIGCONT)
+            time.sleep(SHORT_TURN_SECONDS)
+            load.generator.send_signal(signal.SIGSTOP)
+        for follower in followers:
+            follower.result()
+
+
+def take_turns(loads: list[Load], rounds: int, is_interleaved: bool = False) -> None:
     for load in loads:
         load.await_round(1)
     for load in loads:
         load.generator.send_signal(signal.SIGSTOP)
-    for load in loads * rounds:
-        load.take_turn()
+    if is_interleaved:
+        interleave(loads, rounds)
+    else:
+        for load in loads * rounds:
+            load.take_turn()
     for load in loads:
         if not (line := load.log.read_text().splitlines()[-1]).endswith(" 0 errors, lists right"):
             print(f"warning: {load.log.stem}: {line}", file=sys.stderr)

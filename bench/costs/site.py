@@ -14,7 +14,7 @@ from tempfile import NamedTemporaryFile
 from typing import Self, cast
 
 from .client import Client, check
-from .cluster import Cluster, cpu_us
+from .cluster import Cluster, await_quiet, cpu_us
 
 TOKEN = "the-token-of-feature-costs"
 ROUND_SECONDS = 0.1
@@ -52,13 +52,7 @@ class Site:
         self.nacos.close()
 
     def await_quiet(self, *other_pids: int) -> None:
-        """Waits, for up to 10 s, until the processes use less than 5% of a CPU."""
-        pids = [*self.pids, *other_pids]
-        for _ in range(100):
-            before = cpu_us(pids)
-            time.sleep(0.1)
-            if cpu_us(pids) - before < 5_000:
-                return
+        await_quiet([*self.pids, *other_pids], sample_seconds=0.1)
 
     def time(self, operation: Callable[[], object], seconds: float = 0) -> Cost:
         """Runs the operation at least once, and until `seconds` have passed."""
