@@ -10,10 +10,11 @@ import re
 import signal
 import statistics
 import sys
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Self
 
@@ -80,6 +81,11 @@ class Load:
         self.sample(1)
         self.generator.send_signal(signal.SIGSTOP)
 
+    def take_short_turn(self) -> None:
+        self.generator.send_signal(signal.SIGCONT)
+        time.sleep(SHORT_TURN_SECONDS)
+        self.generator.send_signal(signal.SIGSTOP)
+
     def follow(self, samples: int) -> None:
         self.await_round(len(self.rates()) + 1)
         for _ in range(samples):
@@ -101,14 +107,30 @@ class Load:
         return statistics.median(a.cpu_us / b.cpu_us for a, b in zip(self.costs, other.costs, strict=True))
 
 
+@contextmanager
+def throttled(loads: list[Load]) -> Iterator[None]:
+    """Runs the loads just often enough that their clients do not expire."""
+    has_ended = threading.Event()
+
+    def run() -> None:
+        while not has_ended.wait(ROUND_SECONDS):
+            for load in loads:
+                load.take_short_turn()
+
+    (thread := threading.Thread(target=run)).start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        thread.join()
+
+
 def interleave(loads: list[Load], samples: int) -> None:
     """A sample spans many turns, so it includes the time in which its cluster is idle."""
     with ThreadPoolExecutor(len(loads)) as pool:
         followers = [pool.submit(it.follow, samples) for it in loads]
         for load in itertools.takewhile(lambda _: not all(it.done() for it in followers), itertools.cycle(loads)):
-            load.generator.send_signal(signal.SIGCONT)
-            time.sleep(SHORT_TURN_SECONDS)
-            load.generator.send_signal(signal.SIGSTOP)
+            load.take_short_turn()
         for follower in followers:
             follower.result()
 
