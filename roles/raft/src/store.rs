@@ -195,6 +195,10 @@ impl SettingsStore {
 
     /// A view of the history, or `None` before it begins. It must not be held across a write.
     pub fn history(&mut self) -> Result<Option<HistoryReader>, redb::Error> {
+        // A reader is slower without the rows, but does not need them. The next write reports a failure.
+        if self.rows.is_some() && self.failure.is_none() {
+            let _ = self.write_deferred_rows();
+        }
         let database = self.take_database()?;
         HistoryReader::open(self.database.insert(database), &self.cipher, self.configs.cursor())
     }

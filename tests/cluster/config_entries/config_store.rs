@@ -62,10 +62,8 @@ fn a_single_node_keeps_acknowledged_entries_through_a_kill_and_brings_them_into_
     node.kill_now();
 
     node.restart();
+    // This also waits for the rows that the burst has deferred, which change the file.
     assert_eq!(history::actions(&node, "e0"), ["delete", "create"]);
-    // A stop writes the rows that the burst has deferred, which would change the file.
-    node.stop();
-    let mut node = Rollcall::on(Options::cores(1), &directory);
     let file = || std::fs::read(directory.join("operators.redb")).expect("the settings file");
     let before = file();
     set(&node, "e7", "secret-7");

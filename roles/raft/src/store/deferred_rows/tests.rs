@@ -127,13 +127,14 @@ fn deferred_changes_removals_and_gray_versions_survive_a_crash_and_a_new_key() {
 }
 
 #[test]
-fn a_draft_a_sweep_and_a_stop_each_write_the_rows() {
+fn a_draft_a_sweep_a_reader_and_a_stop_each_write_the_rows() {
     let draft = || put(entry(1, "draft").into_draft("ann", "", "").expect("a small draft"));
-    let ends: [&dyn Fn(&mut Node); 3] = [
+    let ends: [&dyn Fn(&mut Node); 4] = [
         &|node| node.write(burst("b").chain([draft()])),
         &|node| {
             node.store.amend_history(1, [], HistoryRetention { bytes_max: 0, ..ALL }).expect("room")
         },
+        &|node| assert_eq!(node.ids_of(5), [23, 11, 6]),
         &|node| {
             node.store.finish();
             node.write(burst("late"));
@@ -150,9 +151,10 @@ fn a_draft_a_sweep_and_a_stop_each_write_the_rows() {
 }
 
 #[test]
-fn a_reader_finds_the_deferred_versions_without_a_write() {
+fn a_reader_finds_the_deferred_versions_while_writes_fail() {
     let mut node = Node::start(ALL);
     node.write(burst("a"));
+    WriteFailure::record(&mut node.store.failure, 0);
     let keys = |numbers: &[usize]| numbers.iter().map(|it| entry(*it, "x").key().clone()).collect();
 
     let history = node.store.history().expect("a sound file").expect("a history");
@@ -174,9 +176,9 @@ fn a_disk_that_fills_during_a_burst_loses_nothing_and_leaves_the_history_readabl
     node.write(burst("a").chain([put(entry(1, &"x".repeat(500 << 10)))]));
     disk.fill();
 
-    node.store.amend_history(1, [], ALL).expect_err("no room for the rows");
-
     assert_eq!(node.ids_of(5), [23, 11, 6]);
+
+    node.store.amend_history(1, [], ALL).expect_err("no room for the rows");
     assert_eq!(node.format_after_crash(), DEFERRED);
     disk.free();
     node.store.amend_history(1, [], ALL).expect("room");
