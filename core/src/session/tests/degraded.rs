@@ -173,6 +173,25 @@ fn closing_an_old_connection_spares_the_registration_at_another_node() {
 }
 
 #[test]
+fn closing_an_old_connection_spares_a_registration_that_was_learned_during_the_isolation() {
+    let mut cluster = TestCluster::new(replicated(B, A));
+    let (subscriber, old) = (cluster.subscribe(A), cluster.open(A));
+    cluster.publish(old, "moves", 1);
+    cluster.isolate(A);
+    cluster.publish(old, "moves", 2);
+    cluster.advance(SECOND);
+    let new = cluster.open(B);
+    cluster.publish(new, "moves", 2);
+    cluster.publish(new, "other", 1);
+    cluster.reconnect(A);
+    cluster.advance(2 * limits::DEGRADED_SCAN_INTERVAL);
+
+    cluster.close(old, ClosedBy::Client);
+
+    assert_eq!(cluster.list(subscriber), ["moves", "other"]);
+}
+
+#[test]
 fn the_grace_period_of_a_lost_node_does_not_end_during_isolation() {
     let mut cluster = TestCluster::new(replicated(A, B));
     let remote = cluster.open(C);

@@ -93,6 +93,13 @@ impl DegradedList {
         publishers: &Publishers,
     ) {
         if Some(version) > self.base_version() {
+            if let Some(base) = &self.base {
+                // A registration that is new in the list may have followed the local one.
+                self.registered.retain(|id| {
+                    let precedence = |list: &Publishers| list.find(id).map(|it| it.precedence);
+                    precedence(&base.publishers) == precedence(publishers)
+                });
+            }
             self.base = Some(KnownList {
                 source,
                 version,
