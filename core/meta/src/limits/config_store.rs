@@ -120,7 +120,7 @@ pub const CONFIG_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 pub const CONFIG_SAVE_BYTES: usize = 4 << 20;
 /// From a write with this many versions on, a standalone node defers the rows of the entries.
 pub const CONFIG_BURST_VERSIONS_MIN: usize = 16;
-/// Maximum number of versions whose rows are deferred. A start applies them, and each reader of the history decodes their summaries.
+/// Maximum number of versions whose rows are deferred. A start applies them.
 pub const CONFIG_DEFERRED_VERSIONS_MAX: u64 = 4_096;
 /// How often a snapshot or a write that waits for the history checks whether that is saved.
 pub const CONFIG_SAVE_POLL_INTERVAL: Duration = Duration::from_millis(50);

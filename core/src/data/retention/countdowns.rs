@@ -5,8 +5,7 @@
 //! *checkpoint*: the publisher with the time that it has left. That reaches the journal and the replicas like any other
 //! change, so further restarts and slot moves continue the countdown, and need no wall clock.
 //!
-//! After an outage of only the session nodes, a TTL lasts up to 25 s longer. The owner also marks a silent Nacos
-//! instance as unhealthy.
+//! After an outage of the session nodes, a TTL begins again. The owner also marks a silent Nacos instance as unhealthy.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -110,7 +109,9 @@ pub(super) fn try_adopt(
     id: &RegisterId,
     holder: Holder,
 ) -> bool {
-    let waited = writer.state.retention.session_grace;
+    let retention = &writer.state.retention;
+    let since_outage = retention.lost_sessions.since_outage(now.monotonic, holder);
+    let waited = since_outage.min(retention.return_grace).max(retention.session_grace);
     let Some(datum) = writer.state.datums.get(service) else {
         return false;
     };

@@ -261,6 +261,22 @@ fn an_outage_of_all_sessions_counts_as_a_restart_however_long_it_lasts() {
 }
 
 #[test]
+fn after_an_outage_of_all_sessions_a_lease_lasts_for_its_ttl() {
+    let mut nodes = TestDataNodes::new();
+    put_lease(&mut nodes, C);
+    nodes.has_no_sessions = true;
+    nodes.incarnations.retain(|(node, _)| *node != C);
+    nodes.commit(&ALL, |_| {});
+    run_for(&mut nodes, 30 * SECOND);
+
+    nodes.has_no_sessions = false;
+    nodes.commit(&ALL, |_| {});
+
+    let deadline = nodes.now.monotonic + 100 * SECOND;
+    assert_shrinks_at(&mut nodes, deadline, 1, 0);
+}
+
+#[test]
 fn after_an_outage_of_all_sessions_only_a_client_that_is_late_postpones_the_removals() {
     let grpc = ConnectId::GRPC_GENERATION_BIT;
     for (generation, stay_s) in [(grpc, 44), (grpc | ConnectId::SLOW_GENERATION_BIT, 40)] {
