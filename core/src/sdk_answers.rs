@@ -47,6 +47,8 @@ pub fn refused(sdk: Sdk, call: CallType, kind: RefusalKind) -> Failure {
         {
             !matches!(sdk, Sdk::Java(_) | Sdk::Python)
         }
+        // The node has waited already, and may lack a copy for long. Spring Cloud Gateway asks again and again.
+        CallType::ServiceList => !matches!(sdk, Sdk::Java(_) | Sdk::Python),
         // Only this makes Go and Rust retry. Go would take a typed failure for an empty list.
         _ => true,
     };
@@ -217,6 +219,13 @@ mod tests {
             for kind in [RefusalKind::Busy, RefusalKind::Unavailable] {
                 assert!(suspends(GO, call, kind) && suspends(Sdk::Rust, call, kind));
             }
+        }
+    }
+
+    #[test]
+    fn a_failed_list_of_service_names_spares_the_other_calls_of_java_and_python() {
+        for sdk in [JAVA, Sdk::Python] {
+            assert!(!suspends(sdk, CallType::ServiceList, RefusalKind::Unavailable), "{sdk:?}");
         }
     }
 
