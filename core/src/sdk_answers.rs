@@ -13,11 +13,15 @@
 //! - For Go and Python, the push follows the response to a subscription after about a second, with a higher
 //!   `lastRefTime`. An isolated node does not raise the time of an unchanged list, because that list may be old.
 
+use std::time::Duration;
+
 use rollcall_protocol::nacos::config_store::response::ConfigResponseKind;
 use rollcall_protocol::nacos::failure::{CallType, Failure, FailureForm};
 use rollcall_protocol::nacos::request::NacosRequestError;
 use rollcall_protocol::nacos::sdk::{Sdk, SdkVersion};
 use rollcall_protocol::refusal::RefusalKind;
+
+use crate::limits;
 
 const UNREGISTERED: u16 = 301;
 const INVALID: u16 = 400;
@@ -54,6 +58,12 @@ pub fn refused(sdk: Sdk, call: CallType, kind: RefusalKind) -> Failure {
     };
     let form = if is_error_response { FailureForm::ErrorResponse } else { typed_form(sdk) };
     Failure { form, code: error_code(call, kind) }
+}
+
+/// How long a request may wait for the service names. Without a response, Java and Python soon suspend their other calls.
+/// The other SDKs wait longer than a scan does for a missing copy.
+pub fn service_names_timeout(sdk: Sdk) -> Option<Duration> {
+    matches!(sdk, Sdk::Java(_) | Sdk::Python).then_some(limits::NACOS_LIST_TIMEOUT)
 }
 
 /// Whether an overloaded node may refuse a call. If not, the call waits until it can be served, and takes

@@ -10,8 +10,6 @@ pub const CATALOG_MEMORY_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 pub const CATALOG_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a read waits for slots that are changing owner.
 pub const CATALOG_MOVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same on an isolated node, where no slot moves. A Nacos SDK suspends its connection after 3 s without a response.
-pub const CATALOG_ISOLATED_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a read waits to receive the changes that the Raft leader has. It then uses the stored
 /// values that its node has.
 pub const CATALOG_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);

@@ -80,6 +80,17 @@ fn assert_is_found(node: &Rollcall, dns: DnsPort, number: usize, name: &str) {
     assert!(body.contains(expected), "{path}: {body}");
 }
 
+/// The scan itself fails only after the SDK's timeout, with another message.
+fn assert_java_is_refused_the_names_before_its_timeout(node: &Rollcall) {
+    let mut java = NacosGrpcClient::connect_with_sdk(node.nacos_grpc(), "Nacos-Java-Client:v2.5.1");
+    let started_at = Instant::now();
+    java.start_call("ServiceListRequest", &json!({"pageNo": 1, "pageSize": 99}));
+    let (kind, body) = java.typed_response();
+    timing::report("the refusal of the service names", started_at.elapsed(), SDK_TIMEOUT);
+    assert_eq!(kind, "ServiceListResponse", "{body}");
+    assert_eq!(body["message"], "the service names are not known yet; retry");
+}
+
 #[test]
 fn the_last_of_three_nodes_answers_from_its_own_copies() {
     let cluster = Cluster::new().default_timers();
@@ -133,7 +144,9 @@ fn a_node_that_reaches_no_copy_of_some_slots_gives_no_partial_list() {
     // With both frozen first, neither can vote for the removal of the other.
     nodes[1..].iter().for_each(|node| freeze(node.pid()));
     nodes[1..].iter_mut().for_each(Rollcall::kill_now);
+    assert_java_is_refused_the_names_before_its_timeout(&nodes[0]);
     eventually("the node is isolated", || nodes[0].metric("rollcall_degraded_mode") == 1);
 
     assert_eq!(http::get(nodes[0].nacos(), "/v1/services").status, 503);
+    assert_java_is_refused_the_names_before_its_timeout(&nodes[0]);
 }

@@ -138,7 +138,14 @@ impl Nacos {
             }
             Call::List { group, page } => {
                 let needed = page.number.saturating_mul(page.size);
-                let names = self.shared.queries.list_services(&caller, &group, needed).await;
+                let names = self.shared.queries.list_services(&caller, &group, needed);
+                let names = match sdk_answers::service_names_timeout(stream.client.sdk.get()) {
+                    Some(timeout) => rt::timeout(timeout, names).await.unwrap_or_else(|| {
+                        let why = "the service names are not known yet; retry";
+                        Err(Refusal::new(RefusalKind::Unavailable, why))
+                    }),
+                    None => names.await,
+                };
                 names.map(|(count, names)| NacosResponse::Listed {
                     count,
                     names: page.slice(&names).to_vec(),

@@ -192,11 +192,7 @@ impl<'a> ClusterScan<'a> {
                 return Ok(sources.collect());
             }
             let now = self.node.monotonic();
-            let timeout = match self.node.facts().is_isolated {
-                true => move_timeout.min(limits::CATALOG_ISOLATED_TIMEOUT),
-                false => move_timeout,
-            };
-            if now.since(*waiting_since.get_or_insert(now)) >= timeout {
+            if now.since(*waiting_since.get_or_insert(now)) >= move_timeout {
                 return Err(ScanError::NoCopy);
             }
             rt::sleep(limits::TABLE_INTERVAL_MIN).await;
