@@ -60,8 +60,8 @@ pub fn refused(sdk: Sdk, call: CallType, kind: RefusalKind) -> Failure {
     Failure { form, code: error_code(call, kind) }
 }
 
-/// How long a request may wait for the service names. Without a response, Java and Python soon suspend their other calls.
-/// The other SDKs wait longer than a scan does for a missing copy.
+/// How long a request may wait for the service names. Java and Python time out after 3 s, and Java then suspends its other calls.
+/// The other SDKs get the result of the scan.
 pub fn service_names_timeout(sdk: Sdk) -> Option<Duration> {
     matches!(sdk, Sdk::Java(_) | Sdk::Python).then_some(limits::NACOS_LIST_TIMEOUT)
 }

@@ -115,8 +115,8 @@ pub const NACOS_RESPONSE_STORE_TIME: Duration = Duration::from_secs(3);
 /// A change within that time is pushed again at the first sweep after this delay, which is the one
 /// that Nacos gives every push, and again when that time has passed.
 pub const NACOS_PUSH_REPEAT_DELAY: Duration = Duration::from_millis(500);
-/// How long a Nacos subscription or query waits for the instance list. The client itself gives up
-/// after 3 s.
+/// How long a Nacos subscription or query waits for the instance list or the service names. The
+/// client itself gives up after 3 s.
 pub const NACOS_LIST_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// How long a lookup waits for a list that includes what its node has acknowledged. It then gets the last known list.
