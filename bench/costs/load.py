@@ -10,11 +10,10 @@ import re
 import signal
 import statistics
 import sys
-import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Self
 
@@ -23,7 +22,7 @@ from .cluster import Nodes, cpu_us, start
 # The generator reports every round that is longer than 2 s.
 ROUND_SECONDS = 2.1
 SHORT_TURN_SECONDS = 0.1
-INTERLEAVED_ROUNDS = 3
+SAMPLE_ROUNDS = 3
 PROGRESS = re.compile(r"(\d+) responses/s.*\n")
 WAIT_SECONDS_MAX = 900
 SIZE_OPTIONS = {"query": "--services", "register": "--register-services", "push": "--push-services"}
@@ -89,7 +88,7 @@ class Load:
     def follow(self, samples: int) -> None:
         self.await_round(len(self.rates()) + 1)
         for _ in range(samples):
-            self.sample(INTERLEAVED_ROUNDS)
+            self.sample(SAMPLE_ROUNDS)
 
     def sample(self, rounds: int) -> None:
         """Records the cost of the next rounds. One must have just ended."""
@@ -100,6 +99,10 @@ class Load:
             self.cluster.fail("no operation has succeeded in a turn")
         self.costs.append(Cost(rate, *((b - a) / (rate * seconds) for a, b in zip(before, after, strict=True))))
 
+    def warn_of_errors(self) -> None:
+        if not (line := self.log.read_text().splitlines()[-1]).endswith(" 0 errors, lists right"):
+            print(f"warning: {self.log.stem} at {self.cluster.addresses[0]}: {line}", file=sys.stderr)
+
     def cpu_us(self) -> float:
         return statistics.median(it.cpu_us for it in self.costs)
 
@@ -107,26 +110,10 @@ class Load:
         return statistics.median(a.cpu_us / b.cpu_us for a, b in zip(self.costs, other.costs, strict=True))
 
 
-@contextmanager
-def throttled(loads: list[Load]) -> Iterator[None]:
-    """Runs the loads just often enough that their clients do not expire."""
-    has_ended = threading.Event()
-
-    def run() -> None:
-        while not has_ended.wait(ROUND_SECONDS):
-            for load in loads:
-                load.take_short_turn()
-
-    (thread := threading.Thread(target=run)).start()
-    try:
-        yield
-    finally:
-        has_ended.set()
-        thread.join()
-
-
 def interleave(loads: list[Load], samples: int) -> None:
     """A sample spans many turns, so it includes the time in which its cluster is idle."""
+    for load in loads:
+        load.generator.send_signal(signal.SIGSTOP)
     with ThreadPoolExecutor(len(loads)) as pool:
         followers = [pool.submit(it.follow, samples) for it in loads]
         for load in itertools.takewhile(lambda _: not all(it.done() for it in followers), itertools.cycle(loads)):
@@ -135,16 +122,12 @@ def interleave(loads: list[Load], samples: int) -> None:
             follower.result()
 
 
-def take_turns(loads: list[Load], rounds: int, is_interleaved: bool = False) -> None:
+def take_turns(loads: list[Load], rounds: int) -> None:
     for load in loads:
         load.await_round(1)
     for load in loads:
         load.generator.send_signal(signal.SIGSTOP)
-    if is_interleaved:
-        interleave(loads, rounds)
-    else:
-        for load in loads * rounds:
-            load.take_turn()
+    for load in loads * rounds:
+        load.take_turn()
     for load in loads:
-        if not (line := load.log.read_text().splitlines()[-1]).endswith(" 0 errors, lists right"):
-            print(f"warning: {load.log.stem}: {line}", file=sys.stderr)
+        load.warn_of_errors()

@@ -4,7 +4,8 @@ import os
 import random
 import subprocess
 import time
-from contextlib import ExitStack, closing, suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 from .client import FAILURES, Client
@@ -20,7 +21,8 @@ WARM_UP_SECONDS_MAX = 600
 
 class Peer(Nodes):
     def __init__(self, name: str, count: int, cleanup: ExitStack) -> None:
-        first_port = random.randrange(20_000, 20_900, 50)
+        # Each peer has ports of its own.
+        first_port = random.randrange(20_000, 20_900, 50 * len(PEERS)) + 50 * PEERS.index(name)
         super().__init__([f"127.0.0.1:{first_port + 10 * it}" for it in range(count)], cleanup)
         script = Path(__file__).parent.parent / "peers" / f"{name}.sh"
         if subprocess.run([script, "check"], stdout=subprocess.DEVNULL, check=False).returncode != 0:
@@ -52,16 +54,20 @@ class Peer(Nodes):
                     total_ns += int((thread / "schedstat").read_text().split()[0])
         return total_ns / 1000
 
-    def warm_up(self) -> None:
-        """Waits under load, on all CPUs, until the compiler is nearly idle."""
+    @contextmanager
+    def on_all_cpus(self) -> Iterator[None]:
         self.pin(os.sched_getaffinity(0))
+        yield
+        self.pin({min(os.sched_getaffinity(0))})
+
+    def await_compiler(self) -> None:
+        """Waits under load until the compiler is nearly idle."""
         deadline = time.monotonic() + WARM_UP_SECONDS_MAX
         while (compiler_us := self.compiler_us()) and time.monotonic() < deadline:
             cpu_us = self.cpu_us()
             time.sleep(WARM_UP_SAMPLE_SECONDS)
             if self.compiler_us() - compiler_us < COMPILER_SHARE_MAX * (self.cpu_us() - cpu_us):
                 break
-        self.pin({min(os.sched_getaffinity(0))})
 
 
 def is_ready(address: str) -> bool:

@@ -51,6 +51,7 @@ member() {
     rollcall.bench.Launcher --spring.config.additional-location="file:$folder/conf/"
 }
 
+# On a busy host, creating the embedded database outlasts the default connection timeout.
 # Without the last two, Nacos asks a public address server for its members, and sends metrics to Elasticsearch and InfluxDB.
 settings() {
   cat <<END
@@ -62,6 +63,7 @@ nacos.core.auth.admin.enabled=false
 nacos.core.auth.console.enabled=false
 nacos.core.auth.server.identity.key=cluster
 nacos.core.auth.server.identity.value=rollcall-bench
+db.pool.config.connectionTimeout=60000
 nacos.core.member.lookup.type=file
 management.defaults.metrics.export.enabled=false
 END

@@ -50,6 +50,6 @@ pub(crate) fn peer_result(common: &CommonOptions, peer: Kind, measured: Option<f
     if common.vs.contains(&peer) {
         figure(measured)
     } else {
-        Measured::Missing(format!("{} is not installed: bench/peers/setup", peer.name()))
+        Measured::Missing(format!("{0} is not installed: bench/peers/setup {0}", peer.name()))
     }
 }
