@@ -113,6 +113,8 @@ class Load:
 def interleave(loads: list[Load], samples: int) -> None:
     """A sample spans many turns, so it includes the time in which its cluster is idle."""
     for load in loads:
+        load.await_round(1)
+    for load in loads:
         load.generator.send_signal(signal.SIGSTOP)
     with ThreadPoolExecutor(len(loads)) as pool:
         followers = [pool.submit(it.follow, samples) for it in loads]

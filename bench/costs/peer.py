@@ -16,6 +16,8 @@ START_SECONDS_MAX = 300
 # A Java server is warm once its compiler takes less of its CPU time.
 COMPILER_SHARE_MAX = 0.04
 WARM_UP_SAMPLE_SECONDS = 10
+# The compiler can pause before the code is fully optimized.
+WARM_UP_SECONDS_MIN = 240
 WARM_UP_SECONDS_MAX = 600
 
 
@@ -63,6 +65,7 @@ class Peer(Nodes):
     def await_compiler(self) -> None:
         """Waits under load until the compiler is nearly idle."""
         deadline = time.monotonic() + WARM_UP_SECONDS_MAX
+        time.sleep(WARM_UP_SECONDS_MIN if self.compiler_us() else 0)
         while (compiler_us := self.compiler_us()) and time.monotonic() < deadline:
             cpu_us = self.cpu_us()
             time.sleep(WARM_UP_SAMPLE_SECONDS)
