@@ -5,6 +5,7 @@
 //! credentials, so no log call needs to.
 
 pub mod change_trace;
+mod json_lines;
 
 use std::convert::Infallible;
 use std::fmt;
@@ -22,6 +23,7 @@ use tracing_subscriber::fmt::{FormatFields, MakeWriter};
 use tracing_subscriber::layer::{Filter, SubscriberExt};
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
+use self::json_lines::JsonLines;
 use crate::config::redaction::{redact, redact_json};
 use crate::config::{LogConfig, LogFormat};
 use crate::text::printable::{EscapingWriter, printable_json};
@@ -126,20 +128,13 @@ fn layer(
     filter: impl Filter<Registry> + Send + Sync + 'static,
     lines: LogQueueWriter,
 ) -> Box<dyn Layer<Registry> + Send + Sync> {
-    let terminal = io::stderr().is_terminal();
-    let lines = tracing_subscriber::fmt::layer().with_writer(lines);
-    if is_human(config) {
-        let colour = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-        lines
-            .fmt_fields(EscapedFields)
-            .with_ansi(colour)
-            .with_target(false)
-            .with_filter(filter)
-            .boxed()
-    } else {
-        let json = lines.json().flatten_event(true).with_current_span(false).with_span_list(false);
-        json.with_filter(filter).boxed()
+    if !is_human(config) {
+        return JsonLines(lines).with_filter(filter).boxed();
     }
+    let terminal = io::stderr().is_terminal();
+    let colour = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    let lines = tracing_subscriber::fmt::layer().with_writer(lines).fmt_fields(EscapedFields);
+    lines.with_ansi(colour).with_target(false).with_filter(filter).boxed()
 }
 
 /// Formats the message and the fields of the human log, with control characters escaped.
@@ -155,6 +150,14 @@ impl<'writer> FormatFields<'writer> for EscapedFields {
 #[derive(Clone)]
 struct LogQueueWriter(SyncSender<LogQueueItem>);
 
+impl LogQueueWriter {
+    fn send(&self, line: Vec<u8>) {
+        if self.0.try_send(LogQueueItem::Text(line)).is_err() {
+            DROPPED.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
 impl<'a> MakeWriter<'a> for LogQueueWriter {
     type Writer = Self;
 
@@ -165,9 +168,7 @@ impl<'a> MakeWriter<'a> for LogQueueWriter {
 
 impl Write for LogQueueWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if self.0.try_send(LogQueueItem::Text(line.to_vec())).is_err() {
-            DROPPED.fetch_add(1, Ordering::Relaxed);
-        }
+        self.send(line.to_vec());
         Ok(line.len())
     }
 

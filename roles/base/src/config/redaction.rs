@@ -129,7 +129,7 @@ fn redact_with(text: &str, secrets: &[Zeroizing<Vec<u8>>]) -> String {
     let (mut redacted, mut copied) = (String::with_capacity(text.len()), 0);
     for range in found {
         let [start, end] =
-            [range.start, range.end].map(|at| text.floor_char_boundary(unescaped.offsets[at]));
+            [range.start, range.end].map(|at| text.floor_char_boundary(unescaped.offset(at)));
         if start >= copied {
             redacted.push_str(&text[copied..start]);
             redacted.push_str(MASK);

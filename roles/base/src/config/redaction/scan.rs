@@ -1,6 +1,9 @@
 //! Finds credentials in arbitrary text, in linear time.
 
+use std::iter;
 use std::ops::Range;
+
+use memchr::{memchr2, memchr2_iter, memchr3};
 
 /// How the names of credentials end, in lower case and without punctuation.
 const NAME_ENDINGS: [&str; 17] = [
@@ -22,6 +25,8 @@ const NAME_ENDINGS: [&str; 17] = [
     "serveridentity",
     "identityvalue",
 ];
+/// No ending is longer.
+const ENDING_LETTERS_MAX: usize = 16;
 /// The names that count in `Name: value`. Others, such as "token", also precede a colon in prose.
 const HEADER_NAMES: [&str; 5] =
     ["authorization", "cookie", "password", "accesstoken", "spas-signature"];
@@ -35,17 +40,16 @@ const USERINFO_BYTES_MAX: usize = 512;
 /// Text with its percent and backslash escapes decoded, however deeply they are nested.
 pub(super) struct Unescaped {
     pub(super) bytes: Vec<u8>,
-    /// Where each byte starts in the original text, and lastly where that ends.
-    pub(super) offsets: Vec<usize>,
+    /// Where each byte starts in the original text, and lastly where that ends. Empty if nothing is escaped.
+    offsets: Vec<usize>,
     /// How often each byte was escaped. A delimiter does not end a value that is escaped less.
     depths: Vec<u8>,
 }
 
 impl Unescaped {
     pub(super) fn new(text: &str) -> Self {
-        if !text.contains('%') && !text.contains('\\') {
-            let (offsets, depths) = ((0..text.len() + 1).collect(), vec![0; text.len()]);
-            return Self { bytes: text.into(), offsets, depths };
+        if memchr2(b'%', b'\\', text.as_bytes()).is_none() {
+            return Self { bytes: text.into(), offsets: Vec::new(), depths: vec![0; text.len()] };
         }
         let (mut bytes, mut depths) =
             (Vec::with_capacity(text.len()), Vec::with_capacity(text.len()));
@@ -66,13 +70,22 @@ impl Unescaped {
         Self { bytes, offsets, depths }
     }
 
+    /// Where a position is in the original text.
+    pub(super) fn offset(&self, at: usize) -> usize {
+        self.offsets.get(at).copied().unwrap_or(at)
+    }
+
     /// The positions of everything that has the name or the shape of a credential.
     pub(super) fn credentials(&self) -> Vec<Range<usize>> {
-        // A secret covers one of these pieces. Without one, most bytes cannot begin a credential.
-        let (pieces, _) = self.bytes.as_chunks::<{ SECRET_CHARS / 2 }>();
-        let has_long_word = pieces.iter().any(|piece| piece.iter().all(|it| is_word(*it)));
-        let may_begin = |byte, _| has_long_word || matches!(byte, b':' | b'=' | b'B');
-        let (mut found, mut at) = (Vec::new(), self.find(0, may_begin));
+        let mut words = self.long_word_starts().peekable();
+        // No other byte can begin a credential.
+        let mut next = |from: usize| {
+            while words.next_if(|it| *it < from).is_some() {}
+            let end = words.peek().copied().unwrap_or(self.bytes.len());
+            let between = self.bytes.get(from..end).unwrap_or_default();
+            memchr3(b':', b'=', b'B', between).map_or(end, |it| from + it)
+        };
+        let (mut found, mut at) = (Vec::new(), next(0));
         while at < self.bytes.len() {
             let range = match &self.bytes[at..] {
                 [b':', b'/', b'/', ..] => self.userinfo(at + 3),
@@ -84,26 +97,38 @@ impl Unescaped {
                 _ => self.key_secret(at).filter(|it| !super::is_public(&self.bytes[it.clone()])),
             };
             let range = range.filter(|it| !it.is_empty());
-            at = self.find(range.as_ref().map_or(at + 1, |it| it.end), may_begin);
+            at = next(range.as_ref().map_or(at + 1, |it| it.end));
             found.extend(range);
         }
         found
     }
 
+    /// Ascending positions that include the start of each word as long as a secret. Such a word covers a whole piece.
+    fn long_word_starts(&self) -> impl Iterator<Item = usize> {
+        const PIECE: usize = SECRET_CHARS / 2;
+        let pieces = iter::zip((0..).step_by(PIECE), self.bytes.as_chunks::<PIECE>().0);
+        pieces.filter(|(_, piece)| piece.iter().all(|it| is_word(*it))).map(|(at, _)| {
+            let before = self.bytes[..at].iter().rev().take(PIECE);
+            at - before.take_while(|it| is_word(**it)).count()
+        })
+    }
+
     /// The positions of a secret. A form parser may have turned its `+` into a space.
     pub(super) fn occurrences(&self, secret: &[u8]) -> impl Iterator<Item = Range<usize>> {
         let is_same = |(a, b): (&u8, &u8)| a == b || matches!((a, b), (b' ', b'+'));
-        let windows = self.bytes.windows(secret.len()).enumerate();
-        let found = windows.filter(move |(_, window)| window.iter().zip(secret).all(is_same));
-        found.map(|(at, window)| at..at + window.len())
+        let starts = secret.first().into_iter().flat_map(|it| memchr2_iter(*it, b' ', &self.bytes));
+        starts.map(|at| at..at + secret.len()).filter(move |range| {
+            self.bytes.get(range.clone()).is_some_and(|it| it.iter().zip(secret).all(is_same))
+        })
     }
 
     /// The value in `name=value`, `"name": value` or `Name: value`.
     fn named_value(&self, separator: usize) -> Option<Range<usize>> {
         let before = &self.bytes[..separator];
-        let end = before.iter().rposition(|it| !b" +\"'[]".contains(it))? + 1;
+        let is_padding = |it: &u8| matches!(it, b' ' | b'+' | b'"' | b'\'' | b'[' | b']');
+        let end = before.iter().rposition(|it| !is_padding(it))? + 1;
         let name = before[..end].rsplit(|it| !is_word(*it) && *it != b'.').next()?;
-        let is_quoted = before[end..].iter().any(|it| b"\"'".contains(it));
+        let is_quoted = before[end..].iter().any(|it| matches!(it, b'"' | b'\''));
         let (next, depth) = (separator + 1, self.depths[separator]);
         let start = self.find(next, |byte, _| byte != b' ');
         if self.bytes[separator] == b'=' || is_quoted {
@@ -184,11 +209,13 @@ fn has_secret_shape(word: &[u8]) -> bool {
 
 /// Whether a parameter, a header or a field with this name holds a credential.
 pub(super) fn is_credential_name(name: &[u8]) -> bool {
-    let letters = || name.iter().filter(|it| it.is_ascii_alphabetic()).map(u8::to_ascii_lowercase);
-    let ends_with = |ending: &&str| letters().rev().take(ending.len()).eq(ending.bytes().rev());
-    let last = letters().next_back();
-    let mut endings = NAME_ENDINGS.iter().filter(|it| it.bytes().next_back() == last);
-    letters().eq(*b"ak") || letters().eq(*b"sk") || endings.any(ends_with)
+    let letters = name.iter().filter(|it| it.is_ascii_alphabetic());
+    let mut reversed = [0; ENDING_LETTERS_MAX];
+    for (slot, letter) in iter::zip(&mut reversed, letters.rev()) {
+        *slot = letter.to_ascii_lowercase();
+    }
+    let ends_with = |ending: &&str| iter::zip(ending.bytes().rev(), reversed).all(|(a, b)| a == b);
+    matches!(reversed, [b'k', b'a' | b's', 0, ..]) || NAME_ENDINGS.iter().any(ends_with)
 }
 
 fn is_word(byte: u8) -> bool {
@@ -205,5 +232,21 @@ fn trailing_escape(bytes: &[u8]) -> Option<(usize, u8)> {
         [.., b'\\', b'u', b'0', b'0', high, low] => Some((6, hex(high, low)?)),
         [.., b'%', high, low] => Some((3, hex(high, low)?)),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_ending_makes_a_credential_of_a_name_of_any_length() {
+        for ending in NAME_ENDINGS {
+            let spelled = String::from_iter(ending.to_uppercase().chars().flat_map(|it| [it, '_']));
+            for name in [ending.to_owned(), format!("{}{spelled}", "long.".repeat(9))] {
+                assert!(is_credential_name(name.as_bytes()), "{name}");
+                assert!(!is_credential_name(format!("{name}x").as_bytes()), "{name}");
+            }
+        }
     }
 }
