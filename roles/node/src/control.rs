@@ -262,11 +262,8 @@ impl Control {
             rt::spawn(async move { overrides::end(&node, &ending).await });
         }
         for (core, number, request) in requests {
-            let control = Rc::clone(self);
-            rt::spawn(async move {
-                let response = Rc::clone(&control).on_core_request(request).await;
-                control.cores.respond(core, number, response);
-            });
+            let (control, response) = (Rc::clone(self), Rc::clone(self).on_core_request(request));
+            rt::spawn(async move { control.cores.respond(core, number, response.await) });
         }
         drained
     }

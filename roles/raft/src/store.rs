@@ -215,18 +215,21 @@ impl SettingsStore {
         };
         self.retention = Some(retention);
         self.write_deferred_rows()?;
-        self.attempt(0, |store, database| {
-            let write = begin_write(database)?;
-            let update = store.history_update(Some(cursor), &|_| 0, retention);
-            if history::write(&write, update, versions)? {
-                write.commit()?;
-            } else {
-                store.latest.clear();
-                write.abort()?;
-            }
-            store.is_purge_due = false;
-            Ok(())
-        })
+        self.attempt(
+            |_| 0,
+            |store, database| {
+                let write = begin_write(database)?;
+                let update = store.history_update(Some(cursor), &|_| 0, retention);
+                if history::write(&write, update, versions)? {
+                    write.commit()?;
+                } else {
+                    store.latest.clear();
+                    write.abort()?;
+                }
+                store.is_purge_due = false;
+                Ok(())
+            },
+        )
     }
 
     /// Afterwards, the entries do not depend on the history.
@@ -234,7 +237,8 @@ impl SettingsStore {
         if self.rows.is_none() && self.failure.is_none() {
             return Ok(());
         }
-        self.attempt(self.unwritten_bytes(&self.configs), |store, database| {
+        let bytes = |store: &Self| store.unwritten_bytes(&store.configs);
+        self.attempt(bytes, |store, database| {
             let write = begin_write(database)?;
             // A failed write may have set the mark, or removed it.
             if deferred_rows::is_marked(&write)? {
@@ -295,14 +299,15 @@ impl SettingsStore {
     /// Runs a write of about this many bytes. A failure closes the file, which redb requires.
     fn attempt(
         &mut self,
-        bytes: usize,
+        bytes: impl Fn(&Self) -> usize,
         write: impl FnOnce(&mut Self, &Database) -> Result<(), redb::Error>,
     ) -> Result<(), redb::Error> {
         if let Some(failure) = self.failure {
-            failure.check_disk(&self.path, bytes)?;
+            failure.check_disk(&self.path, bytes(self))?;
         }
         let written = self.take_database().and_then(|it| write(self, &it).map(|()| it));
         if written.is_err() {
+            let bytes = bytes(self);
             WriteFailure::record(&mut self.failure, bytes);
             self.latest.clear();
         }
@@ -444,7 +449,7 @@ impl SettingsStore {
         after: &MetaState,
     ) -> Result<(), SettingsWriteError> {
         let commands = commands.filter(|_| self.failure.is_none());
-        let bytes = self.state_bytes + self.unwritten_bytes(after.configs());
+        let bytes = |store: &Self| store.state_bytes + store.unwritten_bytes(after.configs());
         let written = self.attempt(bytes, |store, database| match commands {
             Some(commands) => store.write(database, commands, after),
             None => store.write_state(database, after),

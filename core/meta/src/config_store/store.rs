@@ -59,13 +59,20 @@ impl ConfigStore {
     /// Gives an entry the data key that its content has in the version that it replaces, or else in another
     /// version. A data key belongs to its ciphertext, so the result stays right whatever is committed first.
     pub fn with_known_data_key(&self, entry: ConfigEntry) -> ConfigEntry {
-        let mut versions = self.counterpart(&entry).into_iter().chain(self.versions(entry.key()));
-        match versions.find(|it| it.md5() == entry.md5() && it.content() == entry.content()) {
+        match self.version_with_content_of(&entry) {
             Some(same) => {
                 entry.keeping(same, KeptAttributes { data_key: true, ..KeptAttributes::default() })
             }
             None => entry,
         }
+    }
+
+    /// A version that has the content of this one, preferably the one that it replaces.
+    pub fn version_with_content_of(&self, entry: &ConfigEntry) -> Option<&Arc<ConfigEntry>> {
+        let (key, is_ordinary) = (entry.key(), entry.gray().is_none() && entry.draft().is_none());
+        let others = self.gray_versions(key).chain((!is_ordinary).then(|| self.get(key)).flatten());
+        let mut versions = self.counterpart(entry).into_iter().chain(others);
+        versions.find(|it| it.md5() == entry.md5() && it.content() == entry.content())
     }
 
     /// Returns the draft of this author for an entry.

@@ -210,7 +210,10 @@ impl ConfigEditor<'_> {
             if is_encrypted_name(entry.key().data_id()) {
                 may_be_stale(self.node).await;
             }
-            *entry = Arc::new(self.node.configs().with_known_data_key(ConfigEntry::clone(entry)));
+            let store = self.node.configs();
+            if store.version_with_content_of(entry).is_some() {
+                *entry = Arc::new(store.with_known_data_key(ConfigEntry::clone(entry)));
+            }
         }
         if let ConfigCommand::Put { entry, .. } = &mut command
             && entry.gray().is_some()

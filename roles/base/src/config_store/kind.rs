@@ -17,22 +17,24 @@ pub const KINDS: [(&str, &str); 7] = [
 
 /// The type with this name or file extension.
 pub fn known_kind(text: &str) -> Result<&'static str, Message> {
-    let is = |name: &str| name.eq_ignore_ascii_case(text);
-    let found = KINDS.iter().find(|(kind, other)| is(kind) || is(other));
-    let error = || {
+    find_kind(text).ok_or_else(|| {
         message!(
             "type_unknown",
             "the type must be one of {types}",
             types = KINDS.map(|it| it.0).join(", ")
         )
-    };
-    found.map(|(kind, _)| *kind).ok_or_else(error)
+    })
+}
+
+fn find_kind(text: &str) -> Option<&'static str> {
+    let is = |name: &str| name.eq_ignore_ascii_case(text);
+    KINDS.iter().find(|(kind, other)| is(kind) || is(other)).map(|(kind, _)| *kind)
 }
 
 /// The type that the extension of a dataId implies.
 pub fn inferred_kind(data_id: &str) -> &'static str {
     let (_, extension) = data_id.rsplit_once('.').unwrap_or_default();
-    known_kind(extension).unwrap_or(KINDS[0].0)
+    find_kind(extension).unwrap_or(KINDS[0].0)
 }
 
 /// Gives an entry without a type the one that its dataId implies.

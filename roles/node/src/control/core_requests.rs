@@ -7,7 +7,7 @@ use rollcall_admin::config_store::ConfigNode;
 use rollcall_admin::config_store::clients::ClientEditor;
 use rollcall_admin::operations::{dns_names, history, overrides, settings};
 use rollcall_admin::queries::scan::name_changes;
-use rollcall_admin::{AdminNode, QueryError, catalog, cluster_listens, readiness};
+use rollcall_admin::{AdminNode, Pending, QueryError, catalog, cluster_listens, readiness};
 use rollcall_base::messages::{
     ClientConfigWrite, ControlRequest, ControlResponse, OverrideRequest,
 };
@@ -15,77 +15,85 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Control;
 
+/// Gives each kind of request a future of its own size. One for all would take 4 KB for every config write.
+macro_rules! later {
+    ($response:expr) => {
+        Box::pin(async move { Some($response) })
+    };
+}
+
 impl Control {
-    /// Serves one request. Returns `None` if no response is available.
-    pub(super) async fn on_core_request(
+    /// Serves one request. The result is `None` if no response is available.
+    pub(super) fn on_core_request(
         self: Rc<Self>,
         request: ControlRequest,
-    ) -> Option<ControlResponse> {
-        let node = Rc::clone(&self);
-        Some(match request {
-            ControlRequest::ListServices(of, needed, respond) => {
-                respond(catalog::group_names(node, &self.remote_names, of, needed).await?)
-            }
+    ) -> Pending<Option<ControlResponse>> {
+        match request {
+            ControlRequest::ListServices(of, needed, respond) => later!(respond(
+                catalog::group_names(Rc::clone(&self) as _, &self.remote_names, of, needed).await?
+            )),
             ControlRequest::FollowNames(follow, respond) => {
-                respond(name_changes::follow(&*self, follow).await?)
+                later!(respond(name_changes::follow(&*self, follow).await?))
             }
             ControlRequest::ListNames(instance_id, respond) => {
-                respond(name_changes::all(&*self, &instance_id).await?)
+                later!(respond(name_changes::all(&*self, &instance_id).await?))
             }
             ControlRequest::AskCatalog(request, respond) => {
-                respond(catalog::answer(self, &request).await)
+                later!(respond(catalog::answer(self, &request).await))
             }
-            ControlRequest::ResolveNames(names, respond) => {
-                respond(dns_names::resolve(node, &self.remote_names, names).await?)
-            }
+            ControlRequest::ResolveNames(names, respond) => later!(respond(
+                dns_names::resolve(Rc::clone(&self) as _, &self.remote_names, names).await?
+            )),
             ControlRequest::SeekRemoteLists(sought, respond) => {
-                respond(self.remote_names.seek(node, sought).await)
+                later!(respond(self.remote_names.seek(Rc::clone(&self) as _, sought).await))
             }
             ControlRequest::WritePersistent(request, respond) => {
-                respond(self.store(*request).await)
+                later!(respond(self.store(*request).await))
             }
-            ControlRequest::WriteConfig(request, respond) => {
+            ControlRequest::WriteConfig(request, respond) => later!({
                 let ClientConfigWrite { client, command, kept, memory: _memory } = *request;
                 respond(ClientEditor::new(self, client).write(command, kept).await)
-            }
+            }),
             ControlRequest::ImportConfigs(client, entries, on_conflict, respond) => {
-                respond(ClientEditor::new(self, *client).import(entries, on_conflict).await)
+                later!(respond(ClientEditor::new(self, *client).import(entries, on_conflict).await))
             }
             ControlRequest::RemoveConfigs(client, keys, respond) => {
-                respond(ClientEditor::new(self, *client).remove(keys).await)
+                later!(respond(ClientEditor::new(self, *client).remove(keys).await))
             }
             ControlRequest::ListConfigListens(selection, respond) => {
-                respond(cluster_listens(&*self, &selection).await)
+                later!(respond(cluster_listens(&*self, &selection).await))
             }
             ControlRequest::ListConfigVersions(query, respond) => {
-                respond(self.config_versions(*query).await.map_err(unavailable))
+                later!(respond(self.config_versions(*query).await.map_err(unavailable)))
             }
-            ControlRequest::ReadConfigVersion(id, respond) => respond(
-                self.config_version(id).await.map(|it| it.map(Box::new)).map_err(unavailable),
-            ),
-            ControlRequest::FindNeverStored(keys, respond) => {
+            ControlRequest::ReadConfigVersion(id, respond) => later!(respond(
+                self.config_version(id).await.map(|it| it.map(Box::new)).map_err(unavailable)
+            )),
+            ControlRequest::FindNeverStored(keys, respond) => later!({
                 let found = Rc::clone(&self.settings).read_history(move |it| it.never_stored(keys));
                 respond(found.await.map_err(unavailable))
+            }),
+            ControlRequest::FindClusterPorts(respond) => {
+                later!(respond(self.cluster_ports().await))
             }
-            ControlRequest::FindClusterPorts(respond) => respond(self.cluster_ports().await),
-            ControlRequest::ChangeOverride(request, respond) => {
+            ControlRequest::ChangeOverride(request, respond) => later!({
                 let OverrideRequest { caller, service, address, change } = &*request;
                 let node: Rc<dyn AdminNode> = self;
                 let changed = overrides::change_for_client(&node, caller, service, address, change);
                 respond(changed.await)
-            }
+            }),
             ControlRequest::ListInstances(service, address, respond) => {
-                respond(overrides::instances_of(&*self, &service, address.as_ref()).await)
+                later!(respond(overrides::instances_of(&*self, &service, address.as_ref()).await))
             }
-            ControlRequest::SearchHistory(filter, respond) => {
-                respond(history::json_for_client(&*self, *filter).await.map_err(String::from))
-            }
-            ControlRequest::CatchUp(respond) => {
+            ControlRequest::SearchHistory(filter, respond) => later!(respond(
+                history::json_for_client(&*self, *filter).await.map_err(String::from)
+            )),
+            ControlRequest::CatchUp(respond) => later!({
                 settings::catch_up(&*self).await.ok()?;
                 respond(())
-            }
-            ControlRequest::CheckReadiness(respond) => respond(readiness(&*self)),
-        })
+            }),
+            ControlRequest::CheckReadiness(respond) => later!(respond(readiness(&*self))),
+        }
     }
 }
 

@@ -70,7 +70,8 @@ pub(super) fn may_defer(
         || after.layout() != EntryLayout::Extended
         || stored.history != end.history
         || end.last_id.saturating_sub(stored.last_id) > limits::CONFIG_DEFERRED_VERSIONS_MAX
-        || changed_bytes(rows, after) > limits::CONFIG_SAVE_BYTES
+        || (after.memory_bytes() > limits::CONFIG_SAVE_BYTES
+            && changed_bytes(rows, after) > limits::CONFIG_SAVE_BYTES)
     {
         return false;
     }
