@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use redb::ReadableTableMetadata;
 use rollcall_meta_core::cluster::{ClusterCommand, ClusterState};
 use rollcall_meta_core::config_store::{
     Approval, ConfigAttributes, ConfigAuthor, ConfigEntry, ConfigKey, ConfigStore, GrayRule, Review,
@@ -170,6 +171,44 @@ fn a_busy_entry_does_not_evict_the_latest_versions_of_the_others() {
         assert_eq!(reader(&mut store).gap(u64::MAX).ok(), Some(None));
         assert!(reader(&mut store).extent.bytes <= retention.bytes_max);
     }
+}
+
+#[test]
+fn a_full_history_frees_room_for_many_versions_at_once_and_leaves_no_row_behind() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (mut store, _) =
+        SettingsStore::open(directory.path(), &Default::default()).expect("a new file");
+    // The only version of a quiet entry lies between those of two busy ones.
+    let versions =
+        (1..=1_000).map(|id| if id == 4 { version_of("quiet", 4, "") } else { version(id) });
+    let cursor = HistoryCursor { history: 1, last_id: 1_000 };
+    let state = MetaState::default().with_configs(ConfigStore::default().with_cursor(Some(cursor)));
+    store.stage(versions.collect(), ALL);
+    store.replace(&state, None).expect("room");
+    let retention = HistoryRetention { bytes_max: reader(&mut store).extent.bytes, ..ALL };
+
+    let mut oldest = Vec::new();
+    for id in 1_001..=1_040 {
+        append(&mut store, version(id), retention);
+
+        let history = reader(&mut store);
+        let rows = history.summaries.range(0..).expect("a sound file").map(|row| {
+            let (id, row) = row.expect("a sound file");
+            row_of(&history.cipher, id.value(), row.value()).expect("a sound file")
+        });
+        let (kept, sizes): (Vec<_>, Vec<_>) = rows.map(|it| (it.summary.id, it.bytes)).unzip();
+        assert_eq!(kept, Vec::from_iter([4].into_iter().chain(kept[1]..=id)));
+        let counts = [history.versions.len(), history.index.len()].map(Result::ok);
+        assert_eq!(counts, [Some(kept.len() as u64); 2]);
+        assert_eq!(history.extent.bytes, sizes.iter().sum::<u64>());
+        assert_eq!(history.extent.expired_id, kept[1] - 1);
+        let free = retention.bytes_max - history.extent.bytes;
+        assert!(free < retention.bytes_max / 64 + sizes[1], "{free} bytes are free");
+        oldest.push(kept[1]);
+    }
+
+    oldest.dedup();
+    assert_eq!(oldest.len(), 3, "{oldest:?}");
 }
 
 #[test]

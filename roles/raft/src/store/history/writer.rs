@@ -3,7 +3,9 @@
 //! A version becomes *surplus* when enough later versions of its entry exist. Surplus versions are
 //! deleted first, so one busy entry cannot evict the history of the others.
 
-use std::collections::BTreeMap;
+mod deletion;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::ops::Bound;
 
@@ -17,7 +19,7 @@ use zstd::bulk::Compressor;
 use super::latest::{LatestVersions, VersionSize};
 use super::{
     Bytes, EXTENT_KEY, Extent, HistoryRetention, INDEX, SUMMARIES, StoredVersion, VERSIONS,
-    records_of, row_of, summary_row, versions_after,
+    records_of, summary_row, versions_after,
 };
 use crate::database::{DEFERRED_KEY, METADATA, decode, encode};
 
@@ -77,6 +79,7 @@ pub(in crate::store) fn write(
         latest: update.latest,
         new_records: Vec::new(),
         new_summaries: Vec::new(),
+        new_surplus: Vec::new(),
         compressor: Compressor::new(1)?,
         versions: write.open_table(VERSIONS.0)?,
         summaries: write.open_table(SUMMARIES.0)?,
@@ -111,6 +114,7 @@ struct HistoryWriter<'a> {
     /// The rows that are not in their tables yet.
     new_records: Vec<((u64, u32), Vec<u8>)>,
     new_summaries: Vec<(u64, Vec<u8>)>,
+    new_surplus: Vec<u64>,
     /// Shared by the versions of one transaction, because it clears its tables at the first use.
     compressor: Compressor<'static>,
     versions: Table<'a, (u64, u32), Bytes>,
@@ -145,7 +149,8 @@ impl HistoryWriter<'_> {
             }
         }
         self.store_rows()?;
-        added.into_iter().try_for_each(|(key, sizes)| self.mark_surplus(key, &sizes))
+        added.into_iter().try_for_each(|(key, sizes)| self.mark_surplus(key, &sizes))?;
+        self.store_surplus()
     }
 
     fn index_deferred(&mut self) -> Result<(), redb::Error> {
@@ -158,7 +163,7 @@ impl HistoryWriter<'_> {
             }
             self.mark_surplus(key, &sizes)?;
         }
-        Ok(())
+        self.store_surplus()
     }
 
     /// `whole` is the encoded version, unless it is purged. The rows of the newest versions wait for [`Self::store_rows`].
@@ -193,6 +198,22 @@ impl HistoryWriter<'_> {
     fn store_rows(&mut self) -> Result<(), redb::Error> {
         insert_adjacent(&mut self.versions, take(&mut self.new_records))?;
         insert_adjacent(&mut self.summaries, take(&mut self.new_summaries))
+    }
+
+    fn store_surplus(&mut self) -> Result<(), redb::Error> {
+        let ids = BTreeSet::from_iter(take(&mut self.new_surplus));
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let last = self.surplus.last()?.map_or(0, |(id, _)| id.value());
+        for id in ids.range(..=last) {
+            self.surplus.insert(id, ())?;
+        }
+        let mut cursor = self.surplus.upper_bound_mut(Bound::<u64>::Unbounded)?;
+        for id in ids.range((Bound::Excluded(last), Bound::Unbounded)) {
+            cursor.insert_before(id, ())?;
+        }
+        Ok(cursor.close()?)
     }
 
     /// Counts a version whose records take `record_bytes`, and returns the row of its summary.
@@ -234,7 +255,8 @@ impl HistoryWriter<'_> {
         Ok(())
     }
 
-    /// Marks the versions of an entry that are not among its latest, after some were added.
+    /// Marks the versions of an entry that are not among its latest, after some were added. The marks wait for
+    /// [`Self::store_surplus`], so each entry must come only once before it.
     fn mark_surplus(&mut self, key: Vec<u8>, added: &[VersionSize]) -> Result<(), redb::Error> {
         let versions = match self.latest.take(&key) {
             Some(earlier) => added.iter().rev().copied().chain(earlier).collect(),
@@ -254,7 +276,7 @@ impl HistoryWriter<'_> {
                     && bytes <= bytes_max / limits::CONFIG_LATEST_VERSIONS_SHARE
             };
             if !is_kept {
-                self.surplus.insert(version.id, ())?;
+                self.new_surplus.push(version.id);
                 latest_count = latest_count.min(later);
             }
         }
@@ -274,70 +296,12 @@ impl HistoryWriter<'_> {
             let id = indexed?.0.value().1;
             if id <= last_surplus && self.surplus.get(id)?.is_some() {
                 // So are all earlier ones, apart from those that a peer has just sent.
-                for earlier in added.iter().filter(|it| it.id < id) {
-                    self.surplus.insert(earlier.id, ())?;
-                }
+                self.new_surplus.extend(added.iter().map(|it| it.id).filter(|it| *it < id));
                 break;
             }
             versions.push(VersionSize::of(&summary_row(&self.summaries, self.cipher, id)?));
         }
         Ok(versions)
-    }
-
-    fn remove(&mut self, id: u64) -> Result<(), redb::Error> {
-        let is_surplus = self.surplus.remove(id)?.is_some();
-        let Some(row) = self.summaries.remove(id)? else {
-            return Ok(());
-        };
-        let row = row_of(self.cipher, id, row.value())?;
-        let key = encode(&row.summary.key);
-        self.versions.retain_in(records_of(id), |_, _| false)?;
-        self.index.remove((&*key, id))?;
-        self.extent.bytes = self.extent.bytes.saturating_sub(row.bytes);
-        // A deleted surplus version may have hidden an unmarked earlier one, which then only stays longer.
-        if !is_surplus {
-            self.latest.take(&key);
-        }
-        Ok(())
-    }
-
-    /// Deletes the versions above an id, which the recovery of a cluster has undone.
-    fn truncate(&mut self, last_id: u64) -> Result<(), redb::Error> {
-        self.extent.expired_id = self.extent.expired_id.min(last_id);
-        loop {
-            let newest = self.summaries.last()?.map_or(0, |(id, _)| id.value());
-            if newest <= last_id {
-                self.newest_id = newest.max(self.surplus.last()?.map_or(0, |(id, _)| id.value()));
-                return Ok(());
-            }
-            self.latest.clear();
-            self.remove(newest)?;
-        }
-    }
-
-    fn prune(&mut self) -> Result<(), redb::Error> {
-        while let Some(id) = self.next_to_delete()? {
-            // The deferred versions may be surplus, or make others so.
-            if self.unindexed_after.is_some() && self.surplus.get(id)?.is_none() {
-                self.index_deferred()?;
-                continue;
-            }
-            self.remove(id)?;
-            self.extent.expired_id = self.extent.expired_id.max(id);
-        }
-        Ok(())
-    }
-
-    fn next_to_delete(&self) -> Result<Option<u64>, redb::Error> {
-        let Some((id, oldest)) = self.summaries.first()? else {
-            return Ok(None);
-        };
-        let oldest = row_of(self.cipher, id.value(), oldest.value())?.summary;
-        if oldest.at_ms < self.retention.since_ms {
-            return Ok(Some(oldest.id));
-        }
-        let surplus = self.surplus.first()?.map(|(id, _)| id.value());
-        Ok((self.extent.bytes > self.retention.bytes_max).then(|| surplus.unwrap_or(oldest.id)))
     }
 }
 
