@@ -108,9 +108,9 @@ pub const CONFIG_STORE_BYTES_MAX: usize = CONFIG_TOTAL_BYTES_MAX
 pub const CONFIG_HISTORY_DAYS_DEFAULT: u64 = 30;
 /// Default disk space for earlier versions.
 pub const CONFIG_HISTORY_BYTES_DEFAULT: u64 = 256 << 20;
-/// A full history deletes enough surplus versions at once to free one part in this many.
+/// A full history deletes surplus versions until its size limit divided by this number is free.
 pub const CONFIG_PRUNE_SHARE: u64 = 64;
-/// Maximum size of that part, which bounds the delay of a write.
+/// Maximum size that it frees in advance, which bounds the delay of a write.
 pub const CONFIG_PRUNE_BYTES_MAX: u64 = 4 << 20;
 /// The disk space of a version's index rows, apart from their texts.
 pub const CONFIG_VERSION_OVERHEAD_BYTES: usize = 512;

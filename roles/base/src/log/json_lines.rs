@@ -4,7 +4,6 @@
 //! two dynamic writers. With an audit line for each config write, that costs 3 % of the write.
 
 use serde::ser::{SerializeMap, Serializer};
-use tracing::{Event, Subscriber};
 use tracing_serde::SerdeMapVisitor;
 use tracing_subscriber::Layer;
 use tracing_subscriber::fmt::format::Writer;
@@ -18,15 +17,15 @@ const LINE_BYTES: usize = 512;
 
 pub(super) struct JsonLines(pub(super) LogQueueWriter);
 
-impl<S: Subscriber> Layer<S> for JsonLines {
-    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+impl<S: tracing::Subscriber> Layer<S> for JsonLines {
+    fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
         if let Ok(line) = line_of(event) {
             self.0.send(line);
         }
     }
 }
 
-fn line_of(event: &Event<'_>) -> serde_json::Result<Vec<u8>> {
+fn line_of(event: &tracing::Event<'_>) -> serde_json::Result<Vec<u8>> {
     let mut timestamp = String::with_capacity("2000-01-01T00:00:00.000000Z".len());
     // Writing to a string cannot fail.
     let _ = SystemTime.format_time(&mut Writer::new(&mut timestamp));

@@ -1,13 +1,14 @@
 //! Serves the requests that a data core cannot answer alone, because they need other cores or other
 //! nodes.
 
+use std::pin::Pin;
 use std::rc::Rc;
 
 use rollcall_admin::config_store::ConfigNode;
 use rollcall_admin::config_store::clients::ClientEditor;
 use rollcall_admin::operations::{dns_names, history, overrides, settings};
 use rollcall_admin::queries::scan::name_changes;
-use rollcall_admin::{AdminNode, Pending, QueryError, catalog, cluster_listens, readiness};
+use rollcall_admin::{AdminNode, QueryError, catalog, cluster_listens, readiness};
 use rollcall_base::messages::{
     ClientConfigWrite, ControlRequest, ControlResponse, OverrideRequest,
 };
@@ -15,84 +16,84 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::Control;
 
-/// Gives each kind of request a future of its own size. One for all would take 4 KB for every config write.
-macro_rules! later {
+/// Gives `None` if no response is available.
+type PendingResponse = Pin<Box<dyn Future<Output = Option<ControlResponse>>>>;
+
+/// Boxes the future of one response. A single future for all kinds of request would allocate 4 KB for each.
+macro_rules! boxed {
     ($response:expr) => {
         Box::pin(async move { Some($response) })
     };
 }
 
 impl Control {
-    /// Serves one request. The result is `None` if no response is available.
-    pub(super) fn on_core_request(
-        self: Rc<Self>,
-        request: ControlRequest,
-    ) -> Pending<Option<ControlResponse>> {
+    /// Serves one request.
+    pub(super) fn on_core_request(self: Rc<Self>, request: ControlRequest) -> PendingResponse {
         match request {
-            ControlRequest::ListServices(of, needed, respond) => later!(respond(
+            ControlRequest::ListServices(of, needed, respond) => boxed!(respond(
                 catalog::group_names(Rc::clone(&self) as _, &self.remote_names, of, needed).await?
             )),
             ControlRequest::FollowNames(follow, respond) => {
-                later!(respond(name_changes::follow(&*self, follow).await?))
+                boxed!(respond(name_changes::follow(&*self, follow).await?))
             }
             ControlRequest::ListNames(instance_id, respond) => {
-                later!(respond(name_changes::all(&*self, &instance_id).await?))
+                boxed!(respond(name_changes::all(&*self, &instance_id).await?))
             }
             ControlRequest::AskCatalog(request, respond) => {
-                later!(respond(catalog::answer(self, &request).await))
+                boxed!(respond(catalog::answer(self, &request).await))
             }
-            ControlRequest::ResolveNames(names, respond) => later!(respond(
+            ControlRequest::ResolveNames(names, respond) => boxed!(respond(
                 dns_names::resolve(Rc::clone(&self) as _, &self.remote_names, names).await?
             )),
             ControlRequest::SeekRemoteLists(sought, respond) => {
-                later!(respond(self.remote_names.seek(Rc::clone(&self) as _, sought).await))
+                boxed!(respond(self.remote_names.seek(Rc::clone(&self) as _, sought).await))
             }
             ControlRequest::WritePersistent(request, respond) => {
-                later!(respond(self.store(*request).await))
+                boxed!(respond(self.store(*request).await))
             }
-            ControlRequest::WriteConfig(request, respond) => later!({
+            ControlRequest::WriteConfig(request, respond) => boxed!({
                 let ClientConfigWrite { client, command, kept, memory: _memory } = *request;
                 respond(ClientEditor::new(self, client).write(command, kept).await)
             }),
             ControlRequest::ImportConfigs(client, entries, on_conflict, respond) => {
-                later!(respond(ClientEditor::new(self, *client).import(entries, on_conflict).await))
+                boxed!(respond(ClientEditor::new(self, *client).import(entries, on_conflict).await))
             }
             ControlRequest::RemoveConfigs(client, keys, respond) => {
-                later!(respond(ClientEditor::new(self, *client).remove(keys).await))
+                boxed!(respond(ClientEditor::new(self, *client).remove(keys).await))
             }
             ControlRequest::ListConfigListens(selection, respond) => {
-                later!(respond(cluster_listens(&*self, &selection).await))
+                boxed!(respond(cluster_listens(&*self, &selection).await))
             }
             ControlRequest::ListConfigVersions(query, respond) => {
-                later!(respond(self.config_versions(*query).await.map_err(unavailable)))
+                boxed!(respond(self.config_versions(*query).await.map_err(unavailable)))
             }
-            ControlRequest::ReadConfigVersion(id, respond) => later!(respond(
+            ControlRequest::ReadConfigVersion(id, respond) => boxed!(respond(
                 self.config_version(id).await.map(|it| it.map(Box::new)).map_err(unavailable)
             )),
-            ControlRequest::FindNeverStored(keys, respond) => later!({
+            ControlRequest::FindNeverStored(keys, respond) => boxed!({
                 let found = Rc::clone(&self.settings).read_history(move |it| it.never_stored(keys));
                 respond(found.await.map_err(unavailable))
             }),
             ControlRequest::FindClusterPorts(respond) => {
-                later!(respond(self.cluster_ports().await))
+                boxed!(respond(self.cluster_ports().await))
             }
-            ControlRequest::ChangeOverride(request, respond) => later!({
+            ControlRequest::ChangeOverride(request, respond) => boxed!({
                 let OverrideRequest { caller, service, address, change } = &*request;
                 let node: Rc<dyn AdminNode> = self;
                 let changed = overrides::change_for_client(&node, caller, service, address, change);
                 respond(changed.await)
             }),
             ControlRequest::ListInstances(service, address, respond) => {
-                later!(respond(overrides::instances_of(&*self, &service, address.as_ref()).await))
+                boxed!(respond(overrides::instances_of(&*self, &service, address.as_ref()).await))
             }
-            ControlRequest::SearchHistory(filter, respond) => later!(respond(
+            ControlRequest::SearchHistory(filter, respond) => boxed!(respond(
                 history::json_for_client(&*self, *filter).await.map_err(String::from)
             )),
-            ControlRequest::CatchUp(respond) => later!({
+            ControlRequest::CatchUp(respond) => boxed!({
                 settings::catch_up(&*self).await.ok()?;
                 respond(())
             }),
-            ControlRequest::CheckReadiness(respond) => later!(respond(readiness(&*self))),
+            ControlRequest::CheckReadiness(respond) => boxed!(respond(readiness(&*self))),
         }
     }
 }

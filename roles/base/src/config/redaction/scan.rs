@@ -103,12 +103,13 @@ impl Unescaped {
         found
     }
 
-    /// Ascending positions that include the start of each word as long as a secret. Such a word covers a whole piece.
+    /// Ascending positions that include the start of each word as long as a secret. Such a word contains an
+    /// aligned chunk of half its length.
     fn long_word_starts(&self) -> impl Iterator<Item = usize> {
-        const PIECE: usize = SECRET_CHARS / 2;
-        let pieces = iter::zip((0..).step_by(PIECE), self.bytes.as_chunks::<PIECE>().0);
-        pieces.filter(|(_, piece)| piece.iter().all(|it| is_word(*it))).map(|(at, _)| {
-            let before = self.bytes[..at].iter().rev().take(PIECE);
+        const CHUNK: usize = SECRET_CHARS / 2;
+        let chunks = iter::zip((0..).step_by(CHUNK), self.bytes.as_chunks::<CHUNK>().0);
+        chunks.filter(|(_, chunk)| chunk.iter().all(|it| is_word(*it))).map(|(at, _)| {
+            let before = self.bytes[..at].iter().rev().take(CHUNK);
             at - before.take_while(|it| is_word(**it)).count()
         })
     }
@@ -242,6 +243,7 @@ mod tests {
     #[test]
     fn every_ending_makes_a_credential_of_a_name_of_any_length() {
         for ending in NAME_ENDINGS {
+            assert!(ending.len() <= ENDING_LETTERS_MAX, "{ending}");
             let spelled = String::from_iter(ending.to_uppercase().chars().flat_map(|it| [it, '_']));
             for name in [ending.to_owned(), format!("{}{spelled}", "long.".repeat(9))] {
                 assert!(is_credential_name(name.as_bytes()), "{name}");

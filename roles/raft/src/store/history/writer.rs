@@ -255,8 +255,8 @@ impl HistoryWriter<'_> {
         Ok(())
     }
 
-    /// Marks the versions of an entry that are not among its latest, after some were added. The marks wait for
-    /// [`Self::store_surplus`], so each entry must come only once before it.
+    /// Marks the versions of an entry that are not among its latest, after some were added. Call it at most
+    /// once per entry before [`Self::store_surplus`], which writes the marks.
     fn mark_surplus(&mut self, key: Vec<u8>, added: &[VersionSize]) -> Result<(), redb::Error> {
         let versions = match self.latest.take(&key) {
             Some(earlier) => added.iter().rev().copied().chain(earlier).collect(),

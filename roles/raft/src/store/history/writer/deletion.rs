@@ -1,4 +1,4 @@
-//! Deletes the versions that are undone, too old or in the way.
+//! Deletes the versions that a recovery has undone, that are too old, or that exceed the size limit.
 
 use std::collections::BTreeMap;
 
