@@ -13,12 +13,17 @@ use serde_json::Value as Json;
 
 use crate::access::Key;
 use crate::releases::{entries, node_options, read, releases_with, rollcall, stdout};
-use crate::{Rollcall, cpu, eventually, http};
+use crate::secrets::KeyFiles;
+use crate::{Options, Rollcall, cpu, eventually, http};
 
 /// The recorded publishers never reconnect. With this setting they stay listed however slow the test host is.
 pub const GRACE: (&str, u32) = ("data.return_grace_ms", 600_000);
 /// The longest retention, so that the recorded versions of config entries do not expire.
 pub const HISTORY_DAYS: (&str, u32) = ("nacos.config_history_days", 3_650);
+/// The backup that only an encrypted recording has.
+pub const ENCRYPTED_BACKUP: &str = "backup-encrypted.json";
+/// The digit of its key in [`KeyFiles`].
+pub const RECORDED_KEY: usize = 1;
 
 /// Copies a data directory and restores its permissions, which git does not store.
 pub fn copy(from: &Path, to: &Path) {
@@ -47,6 +52,14 @@ pub fn install(recording: &Path, index: usize, to: &Path) {
     let words = ["--extract", "--no-same-owner", "--file", "nodes.tar", &name];
     stdout(Command::new("tar").args(words).current_dir(&folder));
     copy(&folder.path().join(name), to);
+}
+
+/// Adds the key of a recording, if it is encrypted.
+pub fn with_recorded_key(mut options: Options, recording: &Path, keys: &KeyFiles) -> Options {
+    if recording.join(ENCRYPTED_BACKUP).exists() {
+        keys.set(&mut options, Some(RECORDED_KEY), None);
+    }
+    options
 }
 
 /// Parses JSON.
@@ -209,6 +222,8 @@ pub fn assert_standalone_nodes_open_whole(kind: &str, cores: usize) {
         // The history of a standalone node shows its present name.
         let options =
             node_options(cores).set("node.name", "n0").set(HISTORY_DAYS.0, HISTORY_DAYS.1);
+        let keys = KeyFiles::default();
+        let options = with_recorded_key(options, &recording, &keys);
 
         let node = Rollcall::on(options.set(GRACE.0, GRACE.1), folder.path());
 

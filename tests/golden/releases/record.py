@@ -18,6 +18,7 @@ import tempfile
 import time
 import urllib.parse
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -36,6 +37,9 @@ SOURCE = "127.200.3.1"
 NACOS_HASH = "$2a$10$EuWPZHzz32dJN7jexM34MOeYirDdFAZm2kuWj7VEOJhhZkDrxfvUu"
 YEAR_2100_MS = 4_102_444_800_000
 LEASED = "com.example.Leased"
+HEARTBEATS = "com.example.Heartbeats"
+# The key 1 of `KeyFiles` in tests/harness/secrets.rs.
+ENCRYPTION_KEY = "1" * 64
 FORM = "application/x-www-form-urlencoded"
 STOP = [signal.SIGTERM]
 # All nodes are paused first, so that none reacts to the end of another.
@@ -68,6 +72,7 @@ SAMPLES = {
     "ROLE": "read",
     "SECONDS": "1",
     "SHELL": "bash",
+    "SUBJECT": "configs",
     "TIME": "1h",
     "TYPE": "text",
     "WEIGHT": "1",
@@ -191,8 +196,8 @@ def fill_overrides(node, service, providers):
 class Contents:
     """Stores values through one node, and notes how the release reports them."""
 
-    def __init__(self, host: str) -> None:
-        self.host = host
+    def __init__(self, host: str, is_encrypted: bool = False) -> None:
+        self.host, self.is_encrypted = host, is_encrypted
         self.meta, self.nacos = f"http://{host}:9615", f"http://{host}:8848/nacos"
         self.logins: list[dict[str, Any]] = []
         self.answers: list[dict[str, Any]] = []
@@ -203,6 +208,10 @@ class Contents:
         token = f"{key}:{self.secrets[key]}" if key else ADMIN_TOKEN
         words = [*line.split(), *more, "--http", f"{self.host}:9615"]
         return run(*words, stdin=stdin, token=token)
+
+    def plain_backup(self) -> str:
+        """Return a backup that is not encrypted."""
+        return self.run("backup --plain" if self.is_encrypted else "backup")
 
     def get(self, target: str) -> Any:
         """Return a response of the admin API."""
@@ -272,7 +281,8 @@ def fill_keys(it: Contents) -> None:
     it.secrets["imported"] = "nacos"
     it.expect_login("imported")
     # A command allows an overlap of 30 days, which would end before the recording does.
-    keys = [v for v in it.get("/api/operators")["values"] if v["group"] == "ACCESS_KEY"]
+    values = json.loads(it.plain_backup())["values"]
+    keys = [value for value in values if value["group"] == "ACCESS_KEY"]
     rotated = [value for value in keys if value["dataId"] in ("ann", "rotated")]
     for value in rotated:
         key = json.loads(value["data"])
@@ -405,8 +415,9 @@ def fill_entries(it: Contents) -> None:
     for content in ('{"a":"\\u0000 \U0001f600"}\r\n', "{}"):
         it.change_nacos("POST", "/v1/cs/configs", **entry, content=content, type="json")
     it.run("config rollback client.json --group SHOP --namespace dev")
-    # The Raft command of this entry has several pieces.
-    it.run("config set large", stdin="line\n" * 14_000)
+    # The Raft command of this entry has several pieces. Encrypted, they do not compress.
+    if not it.is_encrypted:
+        it.run("config set large", stdin="line\n" * 14_000)
 
 
 def fill_synced_entries(it: Contents) -> None:
@@ -452,6 +463,54 @@ def note_entries(it: Contents) -> None:
         it.note(target, *omitted(row), in_backup=False)
 
 
+def fill_nacos_leases(it: Contents) -> None:
+    """Register Nacos 1 instances: with default and long timers, disabled and changed."""
+    timers = ("heart.beat.timeout", "ip.delete.timeout")
+    long = {f"preserved.{timer}": "3600000" for timer in timers}
+    service = {"serviceName": HEARTBEATS, "ip": "10.0.1.5"}
+
+    def register(port: int, metadata: dict[str, str], **more: object) -> None:
+        fields = {**service, "port": port, "metadata": json.dumps(metadata), **more}
+        it.change_nacos("POST", "/v1/ns/instance", **fields)
+
+    register(1, {})
+    register(2, {}, enabled="false")
+    register(3, long)
+    register(4, long, enabled="false")
+    # A script changes the weight, so that the instance differs from its heartbeats.
+    register(5, long)
+    beat = {**service, "port": 5, "weight": 1, "cluster": "DEFAULT", "metadata": long}
+    it.change_nacos("PUT", "/v1/ns/instance/beat", **service, beat=json.dumps(beat))
+    register(5, long, weight=5)
+    register(6, long)
+    it.run(f"instance offline {HEARTBEATS} 10.0.1.5:6 --pin")
+    time.sleep(2)
+    query = f"serviceName={HEARTBEATS}&clusterName=DEFAULT&pageNo=1&pageSize=9"
+    target = it.as_admin(f"/nacos/v1/ns/catalog/instances?{query}")
+    found = it.note(target, "healthy", "lastBeat", in_backup=False)["list"]
+    assert sorted(row["port"] for row in found if not row["enabled"]) == [2, 4, 6]
+
+
+def defer_rows(it: Contents, database: Path) -> None:
+    """Write entries in bursts, until a standalone node has put off their rows."""
+
+    def write(number: int) -> None:
+        entry = {"dataId": f"burst-{number % 4}", "group": "SHOP", "content": number}
+        it.change_nacos("POST", "/v1/cs/configs", **entry)
+
+    with ThreadPoolExecutor(64) as writers:
+        for _ in range(10):
+            list(writers.map(write, range(64)))
+            if b"config_rows" in database.read_bytes():
+                break
+        else:
+            sys.exit("no burst was large enough")
+    # A read of the history would write the rows.
+    lists = ("/api/configs", "/api/config/history")
+    it.answers[:] = [answer for answer in it.answers if answer["target"] not in lists]
+    it.note("/api/configs")
+
+
 def fill_cluster(it: Contents, drains: bool) -> None:
     """Store the number of copies, a drained node and a pause of the rebalancing."""
     if drains:
@@ -477,10 +536,9 @@ def fill_everything_else(it: Contents) -> None:
     note_entries(it)
 
 
-def fill(hosts):
+def fill(hosts: list[str], contents: Contents):
     """Store one of everything, and return what a later release must find."""
     meta, nacos = f"http://{hosts[0]}:9615", f"http://{hosts[-1]}:8848/nacos/v1/ns"
-    contents = Contents(hosts[0])
     everything = "--publish * --subscribe * --read-config * --write-config *"
     contents.set_secret(f"add-key admin --may administer {everything} --anyway")
     contents.run("access add-key anonymous --publish * --subscribe *")
@@ -537,6 +595,8 @@ def fill(hosts):
     configs = ["--read-config", "*", "--write-config", "orders*"]
     added = run(*add_key, "orders", "--publish", "orders*", "--may", "read", *configs)
     fill_everything_else(contents)
+    if is_since(14):
+        fill_nacos_leases(contents)
     lease = f"http://{hosts[-1]}:9603/v1/services/{LEASED}/10.0.1.4:80?ttl=3600"
     http("PUT", lease, "10.0.1.4:80", "text/plain")
     lists[LEASED] = ["10.0.1.4:80"]
@@ -559,6 +619,8 @@ def fill(hosts):
     }
     if is_since(7):
         expected["leased"] = LEASED
+    if is_since(14):
+        expected["heartbeats"] = HEARTBEATS
     assert len(expected["instances"]) == 2, expected["instances"]
     return expected, connections
 
@@ -595,6 +657,13 @@ def record_data(kind, hosts, flags, signals):
         variables["ROLLCALL__ACCESS__FIRST_USER"] = "first"
         variables["ROLLCALL__ACCESS__FIRST_PASSWORD"] = FIRST_PASSWORD
     with contextlib.ExitStack() as stack:
+        if "encrypted" in kind:
+            key = stack.enter_context(tempfile.NamedTemporaryFile("w", buffering=1))
+            print(ENCRYPTION_KEY, file=key)
+            variables["ROLLCALL__ENCRYPTION__KEY_FILE"] = key.name
+        if kind == "cluster-encrypted":
+            # Slot tables of the full size would take 5 MB. Only a debug build reads this.
+            variables["ROLLCALL_TEST_SLOTS"] = "64"
         nodes = []
         for number, host in enumerate(hosts):
             words = [BINARY, "--bind", host, "--node-name", f"n{number}", *flags]
@@ -608,13 +677,20 @@ def record_data(kind, hosts, flags, signals):
         run("status", "--http", address, "--wait", "120")
         if len(hosts) > 1:
             fill_cluster(Contents(hosts[0]), drains=signals == STOP)
-        expected, connections = fill(hosts)
+        contents = Contents(hosts[0], is_encrypted="encrypted" in kind)
+        expected, connections = fill(hosts, contents)
+        database, deferred = folder / "n0/operators.redb", None
+        if is_since(14) and len(hosts) == 1 and signals == KILL:
+            defer_rows(contents, database)
+            deferred = database.read_bytes()
         status = json.loads(run("status", "--json", "--http", address))
         if len(hosts) > 1:
             expected["cluster"] = status["id"]
             expected["nodes"] = {it["name"]: it["id"] for it in status["nodes"]}
         (folder / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
-        (folder / "backup.json").write_text(run("backup", "--http", address))
+        (folder / "backup.json").write_text(contents.plain_backup())
+        if contents.is_encrypted:
+            (folder / "backup-encrypted.json").write_text(contents.run("backup"))
         found = set.intersection(*map(series, hosts))
         for number in signals:
             for node in nodes:
@@ -623,6 +699,7 @@ def record_data(kind, hosts, flags, signals):
             assert node.wait(60) == (0 if signals == STOP else -signal.SIGKILL)
         for connection in connections:
             connection.close()
+        assert deferred in (None, database.read_bytes()), "the rows have caught up"
     pack(folder, [f"n{number}" for number in range(len(hosts))])
     return found
 
@@ -653,12 +730,16 @@ def main():
         flags = [*common, "2", "--config", config]
         single = record_data("single", ["127.0.0.1"], flags, STOP)
         record_data("single-killed", ["127.0.0.1"], flags, KILL)
+        if is_since(14):
+            record_data("single-encrypted-killed", ["127.0.0.1"], flags, KILL)
         hosts = [f"127.200.0.{number}" for number in (1, 2, 3)]
         meta = ",".join(f"{host}:{LINK_PORT}" for host in hosts)
         flags = [*common, "1", "--cluster", CLUSTER, "--meta", meta]
         flags += ["--cluster-secret-file", secret]
         cluster = record_data("cluster", hosts, flags, STOP)
         record_data("cluster-killed", hosts, flags, KILL)
+        if is_since(14):
+            record_data("cluster-encrypted", hosts, flags, STOP)
     (FOLDER / "metrics.txt").write_text("\n".join(sorted(single)) + "\n")
     (FOLDER / "cluster/metrics.txt").write_text(
         "\n".join(sorted(cluster - single)) + "\n"

@@ -5,12 +5,14 @@ use std::os::unix::fs::PermissionsExt;
 
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use rollcall_tests::recordings::{
-    GRACE, HISTORY_DAYS, assert_answers_alike, assert_has_metadata, assert_is_whole,
-    assert_logs_in_alike, assert_standalone_nodes_open_whole, copy, install, json,
+    ENCRYPTED_BACKUP, GRACE, HISTORY_DAYS, RECORDED_KEY, assert_answers_alike, assert_has_metadata,
+    assert_is_whole, assert_logs_in_alike, assert_standalone_nodes_open_whole, copy, install, json,
+    with_recorded_key,
 };
 use rollcall_tests::releases::{
     PROBES, assert_exports, node_options, read, releases_with, rollcall, stdout,
 };
+use rollcall_tests::secrets::KeyFiles;
 use rollcall_tests::{Certificates, Cluster, Options, Registration, Rollcall, eventually, http};
 use serde_json::Value as Json;
 
@@ -25,7 +27,11 @@ fn assert_clusters_open_whole(kind: &str) {
             install(&recording, index, &cluster.data_dir(index));
         }
 
-        let nodes = cluster.start_unsettled(|_, options| options.with_nacos());
+        let keys = KeyFiles::default();
+
+        let nodes = cluster.start_unsettled(|_, options| {
+            with_recorded_key(options.with_nacos(), &recording, &keys)
+        });
 
         for (index, node) in nodes.iter().enumerate() {
             let status = || http::get(node.addresses.meta, "/api/cluster").json();
@@ -76,6 +82,32 @@ fn the_data_directories_of_a_three_node_cluster_open_whole_after_a_power_loss() 
 }
 
 #[test]
+fn the_encrypted_data_directory_of_a_standalone_node_opens_whole_after_a_power_loss() {
+    assert_standalone_nodes_open_whole("single-encrypted-killed", 1);
+}
+
+#[test]
+fn the_encrypted_data_directories_of_a_three_node_cluster_open_whole() {
+    assert_clusters_open_whole("cluster-encrypted");
+}
+
+#[test]
+fn a_recorded_encrypted_backup_restores_with_its_key() {
+    for kind in ["single-encrypted-killed", "cluster-encrypted"] {
+        for release in releases_with(kind) {
+            let (recording, keys) = (release.join(kind), KeyFiles::default());
+            let node = Rollcall::with(node_options(1));
+            let meta = node.addresses.meta.to_string();
+
+            let mut restore = rollcall(["restore", "--http", &meta, "--key-file"]);
+            stdout(restore.arg(keys.file(RECORDED_KEY)).arg(recording.join(ENCRYPTED_BACKUP)));
+
+            assert_has_metadata(&node, &recording);
+        }
+    }
+}
+
+#[test]
 fn a_recorded_backup_restores_to_an_empty_node() {
     for kind in ["single", "cluster"] {
         for release in releases_with(kind) {
@@ -123,8 +155,8 @@ fn a_recorded_lease_keeps_its_ttl_and_outlasts_the_other_publishers() {
     for release in releases_with("single") {
         let recording = release.join("single");
         // Releases before 0.7.0 store no TTL.
-        let Json::String(service) = json(&read(&recording.join("expected.json")))["leased"].take()
-        else {
+        let expected = json(&read(&recording.join("expected.json")));
+        let Json::String(service) = &expected["leased"] else {
             continue;
         };
         let folder = tempfile::tempdir().expect("a temporary folder");
@@ -147,8 +179,34 @@ fn a_recorded_lease_keeps_its_ttl_and_outlasts_the_other_publishers() {
             list["providers"].as_array().expect("a list").len()
         };
         eventually("the other Bolt publishers expire", || providers("com.example.Service11") == 0);
-        assert_eq!(providers(&service), 1, "{}", release.display());
+        assert_eq!(providers(service), 1, "{}", release.display());
+        if let Json::String(service) = &expected["heartbeats"] {
+            assert_long_timers_keep_their_instances(&node, service);
+        }
     }
+}
+
+/// The instances from port 3 on have timers of an hour. A heartbeat neither enables one nor resets its weight.
+fn assert_long_timers_keep_their_instances(node: &Rollcall, service: &str) {
+    let states = || {
+        let query = format!("serviceName={service}&clusterName=DEFAULT&pageNo=1&pageSize=9");
+        let list = http::get(node.nacos(), &format!("/nacos/v1/ns/catalog/instances?{query}"));
+        let list = list.json()["list"].take();
+        [3, 4, 5, 6].map(|port| {
+            let found = list.as_array()?.iter().find(|instance| instance["port"] == port)?;
+            Some((found["enabled"].as_bool()?, found["weight"].as_f64()?))
+        })
+    };
+    let recorded = [(true, 1.0), (false, 1.0), (true, 5.0), (false, 1.0)].map(Some);
+    assert_eq!(states(), recorded);
+
+    for port in 3..=6 {
+        let query = format!("serviceName={service}&ip=10.0.1.5&port={port}");
+        let target = format!("/nacos/v1/ns/instance/beat?{query}");
+        assert_eq!(http::request(node.nacos(), "PUT", &target, None).status, 200);
+    }
+
+    assert_eq!(states(), recorded);
 }
 
 /// The recorded beta started before a change of its entry, and the tag after it. 0.6.0 stores no bases, so its history decides.
