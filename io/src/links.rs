@@ -59,7 +59,7 @@ pub use errors::{LinkRequestError, SendError, StreamError};
 pub use exit_watch::{ExitWatch, PeerPort};
 pub use local::LinkEndpoint;
 pub use peer_messages::PeerMessenger;
-pub use probe::refuses_connections;
+pub use probe::{identify_node, refuses_connections};
 pub use security::LinkSecurity;
 pub use table::{Direction, LinkCounts, LinkInfo, LinkTable};
 

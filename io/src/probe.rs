@@ -112,8 +112,8 @@ impl RuntimeSelection {
     }
 }
 
-/// Selects the runtime for a process with `cores` data cores. Call it once, before the first
-/// executor starts.
+/// Selects the runtime for a process with `cores` data cores. Call it before the first executor
+/// starts. A later call keeps that runtime.
 pub fn select(
     preference: RuntimePreference,
     cores: usize,

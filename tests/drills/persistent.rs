@@ -12,7 +12,7 @@ use rollcall_core::limits;
 use rollcall_tests::addresses::{free_port, own_ip};
 use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::{
-    Cluster, Options, Rollcall, cluster, eventually, http, previous_release, program, wait_for,
+    Cluster, Options, Rollcall, cluster, eventually, http, previous_release, wait_for,
 };
 
 /// The first services have a dead instance in place of a living one.
@@ -173,26 +173,18 @@ fn kill_and_start(node: &mut Rollcall) {
 }
 
 #[test]
-fn a_rolling_upgrade_and_a_rollback_keep_every_instance_listed() {
+fn an_upgrade_keeps_every_instance_listed() {
     let (previous, cluster) = (previous_release::binary(), Cluster::new().full_size());
     let mut nodes = cluster.start_all_with(|_, it| it.with_nacos().with_binary(previous));
     let population = Population::register(&nodes, SERVICES_WITH_DEAD, 10);
     let added = start_provider(10);
 
-    for binary in [program::binary(), previous] {
-        for index in (0..nodes.len()).filter(|_| binary == previous) {
-            population.restart(&mut nodes, index, previous_release::prepare_rollback);
-        }
-        for index in 0..nodes.len() {
-            population.restart(&mut nodes, index, |node| {
-                assert!(node.stop().success());
-                node.restart_with_binary(binary);
-            });
-            population.check_writes(&nodes, added);
-            population.outlast_retention(&nodes);
-            population.wait_for_probes(&nodes[0]);
-        }
-    }
+    previous_release::upgrade(&mut nodes);
+
+    population.check_all(&nodes);
+    population.check_writes(&nodes, added);
+    population.outlast_retention(&nodes);
+    population.wait_for_probes(&nodes[0]);
 }
 
 #[test]

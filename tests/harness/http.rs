@@ -45,7 +45,18 @@ pub fn get_from_running_core(server: SocketAddr, path: &str) -> Reply {
 
 /// Sends a GET request. Returns `None` if the server is unreachable or does not respond in time.
 pub fn try_get(server: SocketAddr, path: &str, timeout: Duration) -> Option<Reply> {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n");
+    try_request(server, "GET", path, timeout)
+}
+
+/// Like [`try_get`], with any method and no body.
+pub fn try_request(
+    server: SocketAddr,
+    method: &str,
+    path: &str,
+    timeout: Duration,
+) -> Option<Reply> {
+    let request =
+        format!("{method} {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n");
     let mut stream = TcpStream::connect_timeout(&server, timeout).ok()?;
     let request = local_token::add(server, &request).unwrap_or(request);
     stream.write_all(request.as_bytes()).ok()?;

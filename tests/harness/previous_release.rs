@@ -1,14 +1,16 @@
-//! Builds the server of the previous release from the repository's history, for tests of upgrades and rollbacks.
+//! Builds the server of the previous release from the repository's history, for tests of upgrades.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
+use crate::cluster::concurrently;
 use crate::drivers::run;
+use crate::{Rollcall, WAIT_TIMEOUT, program};
 
-/// The commit of 0.13.0.
-const COMMIT: &str = "f38a97eaa3550ead4d4f113d2354516a82e824ba";
+/// The commit of 0.14.0.
+const COMMIT: &str = "ced25df4eacd63bd6dbc4396884e9281135e763e";
 
 /// The binary of the previous release: `ROLLCALL_PREVIOUS_BINARY`, or a release build that is kept in `target/releases`.
 ///
@@ -44,11 +46,11 @@ fn build() -> PathBuf {
     binary
 }
 
-/// Restarts a node so that it accepts the plaintext links of that release. Its next start lacks the
-/// setting, which that release does not know.
-pub fn prepare_rollback(node: &mut crate::Rollcall) {
-    assert!(node.stop().success());
-    node.options.settings.push(("cluster.allow_plaintext", "true".to_owned()));
-    node.restart();
-    node.options.settings.pop();
+/// Stops all nodes together, and starts them again with the server under test.
+pub fn upgrade(nodes: &mut [Rollcall]) {
+    nodes.iter().for_each(Rollcall::terminate);
+    for node in &mut *nodes {
+        assert!(node.wait_for_exit(WAIT_TIMEOUT).success());
+    }
+    concurrently(nodes, |node| node.restart_with_binary(program::binary()));
 }

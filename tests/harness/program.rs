@@ -228,6 +228,8 @@ const READY: &str = "ready";
 /// The log message of a node that has not been admitted to its cluster.
 const WAITING_TO_JOIN: &str =
     "still waiting to join the cluster; clients are not served until then";
+/// The log message of a node that has not opened the data directory of an older release.
+const WAITING_FOR_UPGRADE: &str = "waiting for the upgrade of the cluster";
 
 /// A running node. It is killed when dropped.
 #[derive(Debug)]
@@ -314,6 +316,18 @@ impl Rollcall {
     /// Starts a node that cannot join its cluster, on a data directory that outlives it.
     pub fn start_unjoined_on(options: Options, data_dir: &Path) -> Self {
         Self::start_until_logged(WAITING_TO_JOIN, options, data_dir)
+    }
+
+    /// Starts a node on the data directory of an older release, and waits until it logs that it cannot upgrade it yet.
+    pub fn start_before_upgrade(options: Options, data_dir: &Path) -> Self {
+        Self::start_until_logged(WAITING_FOR_UPGRADE, options, data_dir)
+    }
+
+    /// Like [`Self::start_before_upgrade`], for the stopped node and the server under test.
+    pub fn restart_before_upgrade(&mut self) {
+        self.options.binary = None;
+        let (options, log) = (&self.options, &self.log);
+        self.process = launch(options, &self.addresses, &self.data_dir, log, WAITING_FOR_UPGRADE);
     }
 
     /// The address to configure Nacos clients with.

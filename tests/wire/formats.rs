@@ -1,5 +1,5 @@
-//! Pins the formats of peer messages and the Raft log. Two builds share a cluster during an
-//! upgrade, and each build reads what the previous one wrote.
+//! Pins the formats of peer messages and the Raft log. Builds with a common protocol can share
+//! a cluster, and each build reads what the previous one wrote.
 //!
 //! In `tests/golden/nodes`, the file of the lowest supported protocol has the layouts of all its types, and
 //! each later one what it adds. `stored.json` has the Raft commands and snapshots. To add a message, raise
@@ -13,7 +13,6 @@ use rollcall_cluster::exchange::{
     self, BatchVerdict, ClaimEvent, Denial, OwnerLimit, ToData, ToSession,
 };
 use rollcall_cluster::link::{Advertised, DialTarget, Hello, LinkNotice, ProtocolRange, Roles};
-use rollcall_cluster::load::LoadSigns;
 use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_cluster::replication::ToReplica;
 use rollcall_cluster::slots::{self, NodeState, SlotCount};
@@ -36,10 +35,7 @@ use rollcall_meta_core::config_store::{
     ConfigKey, ConfigPart, ConfigRefusal, ConfigVersion, DraftChange, DraftScope, EntryRecord,
     GrayChange, GrayRule, HistoryCursor, Review, VersionSummary,
 };
-use rollcall_meta_core::membership::{
-    FailoverRoom, HealthReport, HealthSummary, NodeMemory, RoundRequest,
-};
-use rollcall_meta_core::planner::NodeCondition;
+use rollcall_meta_core::membership::{HealthReport, HealthSummary, RoundRequest};
 use rollcall_meta_core::{MetaCommand, RegistrationSide, Switch};
 use rollcall_protocol::model::names::{ClientClass, NodeId, RegisterId};
 use rollcall_protocol::refusal::RefusalKind;
@@ -96,6 +92,7 @@ fn leases() -> Json {
     let layouts = layouts.with::<Protocol>().with::<RefusalKind>();
     let layouts = layouts.with::<LeaseSubject>().with::<LeaseAction>();
     let layouts = layouts.with::<LeaseReply>().with::<OfferOutcome>();
+    let layouts = layouts.with::<Proof>().with::<LeaseTrailer>();
     layouts.with::<LeaseContent>().with::<LeaseMessage>().listed()
 }
 
@@ -175,22 +172,18 @@ fn snapshot(last: impl IntoIterator<Item = ClusterCommand>) -> String {
 fn added_in(protocol: u8) -> Json {
     let new = Layouts::new;
     match protocol {
-        16 => {
+        18 => {
             let rounds =
                 new().with::<NodeState>().with::<slots::TableChange>().with::<RoundRequest>();
             json!({
-                "condition": new().with::<NodeCondition>().listed(),
                 "health": new().with::<HealthReport>().with::<HealthSummary>().with::<LinkNotice>().listed(),
                 "leases": leases(),
                 "links": links(),
-                "load": new().with::<LoadSigns>().listed(),
-                "memory": new().with::<NodeMemory>().with::<FailoverRoom>().listed(),
                 "names": new().with::<ServiceContent>().with::<NameQuery>().with::<NamePage>().listed(),
                 "rounds": rounds.with::<TotalsQuery>().with::<RegistryTotals>().listed(),
                 "versions": new().with::<IpAddr>().with::<ConfigVersion>().with::<VersionSummary>().listed(),
             })
         }
-        17 => json!({ "leases": new().with::<Proof>().with::<LeaseTrailer>().listed() }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

@@ -14,7 +14,7 @@ mod secret;
 mod silence;
 
 pub use frame::{HEADER_BYTES, LinkFrame, LinkFrameError, LinkFrameKind, LinkTopic, decode};
-pub use handshake::{Handshake, HandshakeError, HandshakeProgress, Nonce, Peer, Plaintext};
+pub use handshake::{Handshake, HandshakeError, HandshakeProgress, Nonce, Peer};
 pub use hello::{
     Advertised, DialTarget, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles, UnknownRole,
 };

@@ -9,7 +9,6 @@ pub mod draft_ends;
 pub mod purges;
 pub mod sign_outs;
 mod table;
-pub mod upgrade_end;
 
 use std::time::Duration;
 
@@ -59,7 +58,7 @@ pub fn is_record(id: &DataInfoId) -> bool {
             || *id == first_user_id()
             || *id == history_forks_id()
             || *id == nacos_tokens_id()
-            || *id == upgrade_end::id()
+            || *id == encrypted_links_id()
             || purges::TABLE.has_id(id)
             || draft_ends::TABLE.has_id(id)
             || sign_outs::TABLE.has_id(id)
@@ -69,6 +68,11 @@ pub fn is_record(id: &DataInfoId) -> bool {
 /// The id under which the signing key of Nacos is stored.
 pub fn nacos_tokens_id() -> DataInfoId {
     DataInfoId::new("access.nacos_tokens", "", STORE_GROUP)
+}
+
+/// The id of a record that the settings of an earlier release can have. Nothing reads its value.
+fn encrypted_links_id() -> DataInfoId {
+    DataInfoId::new("links.encrypted", "", STORE_GROUP)
 }
 
 /// The id under which a node records that the first user has existed.

@@ -36,6 +36,7 @@ mod shared_map;
 pub mod state;
 pub mod stop;
 pub mod time_scale;
+pub mod upgrade;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

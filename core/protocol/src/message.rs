@@ -4,7 +4,7 @@
 //! program tells one from another by its key, so nothing has to recognize a text.
 
 mod argument;
-mod parts;
+pub mod keyed;
 
 use std::borrow::{Borrow, Cow};
 use std::cmp::Ordering;
@@ -15,7 +15,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use argument::ToMessage;
-pub use parts::MessageParts;
 
 /// Makes a [`Message`] of a key, an English text and its arguments, which are `name` or `name = value`.
 ///
@@ -36,7 +35,7 @@ macro_rules! message {
     (@value $name:ident $value:expr) => { $value };
 }
 
-/// See [`message!`](crate::message!). It compares and serializes as its English text. [`MessageParts`] carries all
+/// See [`message!`](crate::message!). It compares and serializes as its English text. [`keyed`] carries all
 /// of it to another node.
 #[derive(Clone)]
 pub struct Message(Content);

@@ -20,12 +20,14 @@ pub struct CenterReport {
     /// The oldest problem of the connection or of a list.
     pub problem: Option<CenterProblem>,
     /// Something that an operator should correct, although the lists are served.
+    #[serde(with = "rollcall_protocol::message::keyed")]
     pub warning: Option<Message>,
 }
 
 /// Why the lists of a data center are not current.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CenterProblem {
+    #[serde(with = "rollcall_protocol::message::keyed")]
     pub cause: Message,
     /// How long it has lasted.
     pub age_ms: u64,

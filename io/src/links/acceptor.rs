@@ -9,7 +9,8 @@ use std::sync::Arc;
 use rollcall_cluster::handshakes::{PendingHandshakes, Vacancy};
 use rollcall_cluster::limits;
 use rollcall_cluster::link::{
-    DialTarget, Handshake, Hello, LinkPurpose, LinkRefusalReason, NodeIdentity, Peer,
+    DialTarget, Handshake, HandshakeError, Hello, LinkPurpose, LinkRefusal, LinkRefusalReason,
+    NodeIdentity, Peer, TlsMismatch,
 };
 
 use super::dial::PeerRoute;
@@ -128,8 +129,12 @@ async fn accept_handshake(
     let outcome = async {
         let mut unread = Vec::new();
         let security = local.security().accept(socket, &mut unread).await?;
-        let handshake = local.answer(security);
-        let peer = drive_handshake(socket, handshake, Vec::new(), &mut unread).await?;
+        // The handshake comes first, because its refusals name the cause, such as a missing secret.
+        let peer = drive_handshake(socket, local.answer(), Vec::new(), &mut unread).await?;
+        if !local.security().allows(security) {
+            socket.refuse(LinkRefusalReason::Tls);
+            return Err(HandshakeFailure::tls(TlsMismatch::Unencrypted));
+        }
         Ok((peer, unread))
     };
     let outcome = rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, outcome).await;
@@ -139,6 +144,14 @@ async fn accept_handshake(
 }
 
 fn reject(local: &LinkEndpoint, socket: &PeerSocket, from: SocketAddr, failure: &HandshakeFailure) {
+    // The versions are compared before the proofs, so only TLS shows that the peer has the secret.
+    if let HandshakeFailure::Failed(HandshakeError::Refused(refusal)) = failure
+        && let LinkRefusal::Version { theirs, is_meta: false, .. } = refusal
+        && theirs.is_retired()
+        && local.security().allows(LinkSecurity::of(socket))
+    {
+        local.set_older_dialer(from.ip());
+    }
     match failure {
         HandshakeFailure::Failed(failed) => local.report_failed_handshake(from, failed),
         HandshakeFailure::Disconnected => {
@@ -210,7 +223,7 @@ async fn dial_with(
     let mut unread = Vec::new();
     local.security().dial(socket, security, &mut unread).await?;
     let mut first = Vec::new();
-    let handshake = local.dial(hello(), security, &mut first);
+    let handshake = local.dial(hello(), &mut first);
     let peer = drive_handshake(socket, handshake, first, &mut unread).await?;
     Ok((peer, unread))
 }

@@ -208,11 +208,8 @@ impl Dialer {
     async fn on_failure(&self, links: &Links, failure: DialError) -> bool {
         let (local, tried) = (&links.0.local, self.security(&links.0.local));
         let fallback = local.security().fallback(tried).filter(|_| failure.is_about_tls());
-        // A node of the previous release always declines TLS with the secret.
-        if fallback.is_none() || tried != LinkSecurity::Secret {
-            self.find_foreign_cluster(local, &failure).await;
-            self.log_failure(links, failure);
-        }
+        self.find_foreign_cluster(local, &failure).await;
+        self.log_failure(links, failure);
         self.fallback.set(fallback);
         fallback.is_some()
     }

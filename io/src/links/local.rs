@@ -8,14 +8,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use rollcall_cluster::limits;
 use rollcall_cluster::link::{
     DialTarget, Handshake, HandshakeError, Hello, LinkPurpose, LinkRefusal, LinkRefusalReason,
     NodeIdentity, Peer, Roles, Secret,
 };
+use rollcall_protocol::machine::Instant;
 
 use super::cut::RecentCuts;
 use super::inbox::{AcceptedLink, LinkInbox, LinkMail};
-use super::security::{LinkSecurity, SecurityOptions};
+use super::security::SecurityOptions;
 use super::table::LinkTable;
 use crate::clock::Clock;
 use crate::host::random_bytes;
@@ -33,6 +35,8 @@ pub struct LinkEndpoint {
     inboxes: Mutex<BTreeMap<LinkPurpose, Arc<LinkInbox>>>,
     refusal_log: Mutex<KeyedLogLimiter<(IpAddr, LinkRefusalReason)>>,
     is_superseded: AtomicBool,
+    /// The last node of an older release and without the meta role that has dialed, and when.
+    older_dialer: Mutex<Option<(IpAddr, Instant)>>,
     timeout_extension_ms: AtomicU64,
 }
 
@@ -49,6 +53,7 @@ impl LinkEndpoint {
             inboxes: Mutex::default(),
             refusal_log: Mutex::default(),
             is_superseded: AtomicBool::default(),
+            older_dialer: Mutex::default(),
             timeout_extension_ms: AtomicU64::default(),
         })
     }
@@ -86,6 +91,16 @@ impl LinkEndpoint {
         self.is_superseded.load(Ordering::Relaxed)
     }
 
+    /// A node without the meta role that still dials this one, with an older release.
+    pub fn older_dialer(&self) -> Option<IpAddr> {
+        let (ip, dialed_at) = (*lock(&self.older_dialer))?;
+        (Clock::monotonic().since(dialed_at) < limits::UPGRADE_DIALER_TTL).then_some(ip)
+    }
+
+    pub(super) fn set_older_dialer(&self, ip: IpAddr) {
+        *lock(&self.older_dialer) = Some((ip, Clock::monotonic()));
+    }
+
     /// Lets peers be silent for this much longer, on all executors.
     pub fn set_timeout_extension(&self, extension: Duration) {
         let extension_ms = u64::try_from(extension.as_millis()).unwrap_or(u64::MAX);
@@ -100,12 +115,6 @@ impl LinkEndpoint {
     /// The table of all links.
     pub fn link_table(&self) -> &Arc<LinkTable> {
         &self.link_table
-    }
-
-    /// Ends the exception for the previous release: if this node has the cluster secret, it neither
-    /// dials nor accepts another link in plaintext.
-    pub fn refuse_plaintext(&self) {
-        self.security.refuse_plaintext();
     }
 
     pub(super) fn security(&self) -> &SecurityOptions {
@@ -165,20 +174,13 @@ impl LinkEndpoint {
         lock(&self.inboxes).contains_key(&purpose)
     }
 
-    pub(super) fn dial(
-        &self,
-        hello: Hello,
-        security: LinkSecurity,
-        out: &mut Vec<u8>,
-    ) -> Handshake {
+    pub(super) fn dial(&self, hello: Hello, out: &mut Vec<u8>) -> Handshake {
         Handshake::dial(hello, self.secret.clone(), random_bytes(), out)
-            .over(self.security.plaintext(security))
     }
 
-    pub(super) fn answer(&self, security: LinkSecurity) -> Handshake {
+    pub(super) fn answer(&self) -> Handshake {
         let hello = self.hello(DialTarget::Address("".into()), LinkPurpose::default());
         Handshake::accept(hello, self.secret.clone(), random_bytes())
-            .over(self.security.plaintext(security))
     }
 
     pub(super) fn hello(&self, target: DialTarget, purpose: LinkPurpose) -> Hello {

@@ -1,14 +1,11 @@
 //! What protects a link: TLS with certificates, TLS with the cluster secret, or nothing.
 //!
-//! A dialer tries them in that order, as far as it has and allows them. The handshake refuses
-//! plaintext between two nodes that could use the secret, so blocking TLS gains nothing.
+//! A dialer tries them in that order, as far as it has and allows them. A node with the secret never
+//! uses plaintext, so blocking TLS gains nothing.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use rollcall_cluster::link::{
-    LinkRefusal, LinkRefusalReason, Plaintext, Secret, SecretMismatch, TlsMismatch,
-};
+use rollcall_cluster::link::{LinkRefusal, LinkRefusalReason, Secret, SecretMismatch, TlsMismatch};
 use rustls::Connection;
 use rustls::server::{Accepted, Acceptor};
 
@@ -43,32 +40,24 @@ impl LinkSecurity {
 pub(super) struct SecurityOptions {
     certificates: Option<LinkTls>,
     secret: Option<SecretTls>,
-    /// Set once no node of the previous release is left.
-    refuses_plaintext: AtomicBool,
 }
 
 impl SecurityOptions {
     pub(super) fn new(secret: Option<&Secret>, certificates: Option<LinkTls>) -> Self {
         let requires_certificates = certificates.as_ref().is_some_and(|it| it.is_required);
         let secret = secret.filter(|_| !requires_certificates).map(SecretTls::new);
-        Self { certificates, secret, refuses_plaintext: AtomicBool::default() }
-    }
-
-    pub(super) fn refuse_plaintext(&self) {
-        self.refuses_plaintext.store(self.secret.is_some(), Ordering::Relaxed);
+        Self { certificates, secret }
     }
 
     fn requires_certificates(&self) -> bool {
         self.certificates.as_ref().is_some_and(|it| it.is_required)
     }
 
-    fn allows(&self, security: LinkSecurity) -> bool {
+    pub(super) fn allows(&self, security: LinkSecurity) -> bool {
         match security {
             LinkSecurity::Certificate => self.certificates.is_some(),
             LinkSecurity::Secret => self.secret.is_some(),
-            LinkSecurity::Plaintext => {
-                !self.requires_certificates() && !self.refuses_plaintext.load(Ordering::Relaxed)
-            }
+            LinkSecurity::Plaintext => !self.requires_certificates() && self.secret.is_none(),
         }
     }
 
@@ -85,12 +74,6 @@ impl SecurityOptions {
     /// What a dialer tries if the peer does not take `refused`.
     pub(super) fn fallback(&self, refused: LinkSecurity) -> Option<LinkSecurity> {
         self.in_order().skip_while(|it| *it != refused).nth(1)
-    }
-
-    /// What the handshake must know about a connection with this protection.
-    pub(super) fn plaintext(&self, security: LinkSecurity) -> Option<Plaintext> {
-        let may_meet_previous_release = self.allows(LinkSecurity::Plaintext);
-        (!security.is_tls()).then_some(Plaintext { may_meet_previous_release })
     }
 
     /// Starts TLS as the dialer. `unread` gets the plaintext that follows its handshake.

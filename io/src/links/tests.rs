@@ -86,6 +86,12 @@ impl TestLinkNode {
         Self::with_tls(id, text, None)
     }
 
+    fn without_secret(id: u64) -> Self {
+        Self::listen(LinkPurpose::RAFT, |address| {
+            LinkEndpoint::new(identity(id, address), None, None)
+        })
+    }
+
     fn with_tls(id: u64, text: &[u8], tls: Option<LinkTls>) -> Self {
         Self::listen(LinkPurpose::RAFT, |address| {
             LinkEndpoint::new(identity(id, address), secret(text), tls)
@@ -425,12 +431,11 @@ fn a_node_that_finds_itself_dials_again_and_a_purpose_that_nobody_serves_is_refu
     });
 }
 
-/// Completes a handshake as node 3 of the previous release, without TLS, and then neither reads nor writes.
-fn deaf(address: SocketAddr) -> TcpStream {
+/// Completes a handshake as node 3, without TLS, and then neither reads nor writes.
+fn deaf(address: SocketAddr, secret: Option<Secret>) -> TcpStream {
     let mut socket = TcpStream::connect(address).expect("it listens");
     let mut out = Vec::new();
-    let mut identity = identity(3, "10.0.0.3:9614".parse().expect("an address"));
-    identity.protocols.highest = ProtocolRange::SECRET_TLS - 1;
+    let identity = identity(3, "10.0.0.3:9614".parse().expect("an address"));
     let hello = Hello {
         identity,
         target: DialTarget::Address("".into()),
@@ -438,7 +443,7 @@ fn deaf(address: SocketAddr) -> TcpStream {
         highest_stamp: 0,
         wall_ms: Clock::now().wall_ms,
     };
-    let mut handshake = Handshake::dial(hello, secret(SECRET), [3; 32], &mut out);
+    let mut handshake = Handshake::dial(hello, secret, [3; 32], &mut out);
     let mut received = Vec::new();
     loop {
         socket.write_all(&out).expect("it reads");
@@ -457,11 +462,25 @@ fn deaf(address: SocketAddr) -> TcpStream {
 }
 
 #[test]
-fn a_peer_that_takes_nothing_fills_a_bounded_queue_and_is_cut() {
+fn a_peer_with_the_secret_gets_no_link_in_plaintext() {
     run(|| async {
         let one = TestLinkNode::start(1);
         let address = one.address;
-        let socket = rt::spawn_blocking(move || deaf(address)).await.expect("no panic");
+
+        let _socket =
+            rt::spawn_blocking(move || deaf(address, secret(SECRET))).await.expect("no panic");
+
+        until(|| one.refused(LinkRefusalReason::Tls) == 1).await;
+        assert!(one.links.nodes().is_empty());
+    });
+}
+
+#[test]
+fn a_peer_that_takes_nothing_fills_a_bounded_queue_and_is_cut() {
+    run(|| async {
+        let one = TestLinkNode::without_secret(1);
+        let address = one.address;
+        let socket = rt::spawn_blocking(move || deaf(address, None)).await.expect("no panic");
         one.reaches(3).await;
         let body = vec![0; 8 << 20];
 
@@ -486,11 +505,12 @@ fn a_peer_that_takes_nothing_fills_a_bounded_queue_and_is_cut() {
 #[test]
 fn a_frame_that_is_too_long_or_broken_ends_its_link_alone() {
     run(|| async {
-        let (one, other) = (TestLinkNode::start(1), TestLinkNode::start(2));
+        let (one, other) = (TestLinkNode::without_secret(1), TestLinkNode::without_secret(2));
         other.connect_to(&one);
         let address = one.address;
         for flipped in [3, 8] {
-            let mut socket = rt::spawn_blocking(move || deaf(address)).await.expect("no panic");
+            let mut socket =
+                rt::spawn_blocking(move || deaf(address, None)).await.expect("no panic");
             one.reaches(3).await;
             let mut frame = Vec::new();
             LinkFrame::bare(1, LinkFrameKind::Heartbeat).encode(&mut frame);

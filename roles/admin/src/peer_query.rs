@@ -92,8 +92,6 @@ pub enum HistoryQuery {
     Version(DataInfoId),
     /// To a session or data node: its subscribers, with their acknowledgements.
     Subscribers(HistoryFilter),
-    /// A search whose filter has only a part of the name of a service.
-    SearchByPart(HistoryFilter),
 }
 
 /// What a node asks to move clients between nodes.
@@ -113,8 +111,6 @@ pub enum OverrideQuery {
     Occupancy(DataInfoId, InstanceAddress, usize),
     /// To the owner of a service: its publishers, or those of one address.
     Publishers(DataInfoId, Option<InstanceAddress>),
-    /// Keeps the indexes of the later variants. No supported release sends it.
-    Retired,
     /// To the owner of a service: whether its list has room for an instance of this size.
     Room(DataInfoId, usize),
     /// Like `Publishers`, to a replica.
@@ -154,8 +150,6 @@ pub struct RegistrationKinds {
 /// A query that is sent to every node, and whose results are merged.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Survey {
-    /// Keeps the indexes of the later variants. No supported release sends it.
-    Retired(String, String),
     /// The publishers and subscribers of one service.
     Service(DataInfoId),
     /// One page of client connections.

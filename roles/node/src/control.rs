@@ -315,15 +315,10 @@ impl Control {
     /// Raises a config store of an earlier release to the current format. An unused store gets that format
     /// with its first write, so that it can still take over the history of a single node.
     async fn raise_format(self: Rc<Self>) {
-        let is_due = || self.settings.state().has_older_format();
         if let Some(member) = self.member.get() {
             member.wait_joined().await;
-            // A node without a link may run a release that cannot read the format.
-            while is_due() && !member.is_linked_to_all() {
-                rt::sleep(limits::FORMAT_RAISE_POLL_INTERVAL).await;
-            }
         }
-        if !is_due() {
+        if !self.settings.state().has_older_format() {
             return;
         }
         match self.settings.upgrade(&self.committer()).await {

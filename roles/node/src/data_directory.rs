@@ -17,7 +17,7 @@ use rollcall_raft::store::{SettingsStore, StoredSettings};
 
 use crate::encryption::CheckedDirectory;
 use crate::error::StartError;
-use crate::{clock, login_setup, membership, time_scale};
+use crate::{clock, login_setup, membership, protocol_file, time_scale};
 
 /// What a start writes only after it has created the settings file. The lock comes before, and
 /// `access.root` is put into an empty directory for a recovery.
@@ -45,7 +45,11 @@ pub(crate) fn lock_directory(
     let is_idle = path.is_dir() && !DataDirectory::is_locked(path);
     let checked = is_idle.then(check).transpose()?;
     let directory = DataDirectory::lock(path).map_err(StartError::unavailable)?;
-    let settings = checked.map_or_else(check, Ok)?.convert(path, keyring)?;
+    let checked = checked.map_or_else(check, Ok)?;
+    if config.cluster.is_enabled() {
+        protocol_file::record(path);
+    }
+    let settings = checked.convert(path, keyring)?;
     let is_member = directory.path().join(membership::node_id::FILE).exists();
     keys::keep_undecoded_secret(config, directory.path(), is_member)
         .map_err(StartError::unavailable)?;

@@ -21,10 +21,12 @@ mod login_setup;
 mod membership;
 mod ports;
 pub mod preflight;
+mod protocol_file;
 mod serving;
 mod standalone_id;
 mod startup;
 mod time_scale;
+mod upgrade;
 
 use rollcall_base::config::Config;
 use rollcall_base::process::release::Release;
@@ -33,7 +35,6 @@ use rollcall_io::host::allocator::SmallPages;
 use tikv_jemallocator::Jemalloc;
 
 pub use error::StartError;
-use startup::start_and_serve;
 
 /// jemalloc returns the memory of disconnected clients within seconds, even on an idle node.
 /// Pipelined registrations cost 10 % less than with glibc's allocator; single ones and fan-outs
@@ -54,5 +55,5 @@ pub fn run(config: Config) -> Result<(), StartError> {
     executor::prepare_process();
     let control = WakeHandle::new().map_err(StartError::unavailable)?;
     let signals = signal::Signals::catch(&control).map_err(StartError::unavailable)?;
-    start_and_serve(config, &control, signals)
+    startup::run(config, &control, signals)
 }

@@ -16,7 +16,6 @@ mod meta_links;
 pub(super) mod node_id;
 mod node_requests;
 mod notices;
-mod plaintext;
 mod recent;
 mod service;
 mod sources;
@@ -41,7 +40,7 @@ use rollcall_io::tls::LinkTls;
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::bootstrap::BootstrapConfig;
 use rollcall_meta_core::cluster::NodeRecord;
-use rollcall_meta_core::cluster_settings::{ConfiguredSettings, upgrade_end};
+use rollcall_meta_core::cluster_settings::ConfiguredSettings;
 use rollcall_meta_core::membership::{Membership, MembershipOptions};
 use rollcall_raft::dialer::MetaDialer;
 use rollcall_raft::raft::{RaftFile, RaftHandle, RaftOptions, RaftTimings};
@@ -69,8 +68,6 @@ pub(crate) struct ClusterSetup {
     /// How long other nodes must have too few clients before this node sheds some.
     balance_after: Duration,
     raft: Option<RaftHandle>,
-    /// `[cluster] allow_plaintext`, if the cluster has a secret.
-    allows_plaintext: Option<bool>,
     /// What the cores found in their journals.
     pub(super) recovered: Recovered,
     /// Whether the settings file has the state of a cluster, and so its access keys.
@@ -148,7 +145,6 @@ impl ClusterSetup {
             settings: configured_settings(config),
             balance_after: config.session.balance_after,
             raft: None,
-            allows_plaintext: cluster.secret.as_ref().map(|_| cluster.allow_plaintext),
             recovered: Recovered::default(),
             has_settings: false,
         })
@@ -157,13 +153,6 @@ impl ClusterSetup {
     /// The node's identity on peer links.
     pub(crate) fn local(&self) -> &Arc<LinkEndpoint> {
         &self.local
-    }
-
-    /// Refuses plaintext from the first link on, if the saved settings show that the upgrade has ended.
-    pub(crate) fn restore_link_policy(&self, saved: &MetaState) {
-        if self.allows_plaintext == Some(false) && upgrade_end::is_recorded(saved) {
-            self.local.refuse_plaintext();
-        }
     }
 
     /// On a meta node, starts the Raft thread and waits until it has read its file.
@@ -244,9 +233,6 @@ impl ClusterSetup {
         // No request can have been served yet.
         let _ = peer_service.member.set(Rc::clone(&member));
         member.run(self.raft);
-        if let Some(allows_plaintext) = self.allows_plaintext {
-            executor::rt::spawn(Rc::clone(&member).end_plaintext(allows_plaintext));
-        }
         executor::rt::spawn(Rc::clone(&member).track_meta_addresses(dialer));
         Ok(member)
     }

@@ -1,6 +1,7 @@
 //! The steps of a node's start, in their order, and the wait for its threads at the end.
 
 use std::net::{SocketAddr, TcpListener};
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -13,7 +14,6 @@ use rollcall_io::executor::mesh::{self, Mesh};
 use rollcall_io::executor::{self, CoreAssignment, RunningCore, WakeHandle, signal};
 use rollcall_io::file::DataDirectory;
 use rollcall_io::http::HttpListener;
-use rollcall_meta_core::MetaState;
 use rollcall_meta_core::cluster::ClusterId;
 
 use crate::core_plan::{CorePlan, assign_cores};
@@ -26,9 +26,20 @@ use crate::error::StartError;
 use crate::membership::{ClusterEndpoints, ClusterSetup};
 use crate::ports::BoundPorts;
 use crate::serving::{ControlInputs, serve};
-use crate::{control, history, standalone_id};
+use crate::{control, history, standalone_id, upgrade};
 
-pub(crate) fn start_and_serve(
+pub(crate) fn run(
+    config: Config,
+    control: &WakeHandle,
+    signals: signal::Signals,
+) -> Result<(), StartError> {
+    match upgrade::wait(&config, control, signals)? {
+        ControlFlow::Continue(signals) => start_and_serve(config, control, signals),
+        ControlFlow::Break(()) => stop_during_startup(),
+    }
+}
+
+fn start_and_serve(
     mut config: Config,
     control: &WakeHandle,
     mut signals: signal::Signals,
@@ -57,7 +68,7 @@ pub(crate) fn start_and_serve(
     let (bolt, nacos, addresses) = (ports.bolt[0], ports.nacos(), listening_addresses(&ports));
     let join = |listeners| prepare_cluster(&config, directory.path(), &mut plan, listeners, bolt);
     let mut cluster = ports.links.map(join).transpose()?;
-    let raft = start_raft(cluster.as_mut(), &admin_state)?;
+    let raft = start_raft(cluster.as_mut())?;
     plan.history = history::start(&config, &plan)?;
     let started = start_cores(&plan, assignments, ports.clients, meshes, &mut signals)?;
     let Some((mut cores, gates)) = started else {
@@ -106,11 +117,7 @@ fn check_directory(config: &Config, directory: &DataDirectory) -> Result<bool, S
     Ok(settings_lost)
 }
 
-fn start_raft(
-    cluster: Option<&mut ClusterSetup>,
-    saved: &MetaState,
-) -> Result<Option<RunningCore>, StartError> {
-    cluster.iter().for_each(|cluster| cluster.restore_link_policy(saved));
+fn start_raft(cluster: Option<&mut ClusterSetup>) -> Result<Option<RunningCore>, StartError> {
     cluster.map_or(Ok(None), ClusterSetup::start_raft).map_err(StartError::Unavailable)
 }
 

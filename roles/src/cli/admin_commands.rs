@@ -50,7 +50,7 @@ impl CommandClient {
     }
 
     /// Waits until the cluster is stable or `timeout` has passed, and returns its status. Reports
-    /// what it is waiting for whenever that changes, including a node that is not reachable yet.
+    /// what it is waiting for whenever that changes, including a node that is not reachable or available yet.
     pub fn wait_until_stable(
         &self,
         timeout: Duration,
@@ -62,6 +62,7 @@ impl CommandClient {
             let awaited = match &status {
                 Ok(status) => status.blockers().join("; "),
                 Err(StatusError::Unreached(at, error)) => format!("{at}: {error}"),
+                Err(StatusError::Unavailable(why)) => why.clone(),
                 Err(_) => return status,
             };
             if awaited.is_empty() || started.elapsed() >= timeout {

@@ -4,3 +4,4 @@ mod exposed;
 mod interfaces;
 mod older_cluster;
 mod stored;
+mod upgrade;

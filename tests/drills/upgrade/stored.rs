@@ -1,4 +1,4 @@
-//! Roles, drafts and gray versions pass from the previous release to this one and back, node by node.
+//! Roles, drafts and gray versions pass from the previous release to this one, and back in a backup.
 
 use std::path::Path;
 
@@ -112,23 +112,6 @@ impl Team {
     }
 }
 
-/// Restarts each node with another server, and adds a team through it. Every mix of the two releases must have all teams.
-fn roll(nodes: &mut [Rollcall], binary: &Path, teams: &mut Vec<Team>) {
-    for index in 0..nodes.len() {
-        let before = (contents(&nodes[index]), history(&nodes[index]));
-
-        assert!(nodes[index].stop().success());
-        nodes[index].restart_with_binary(binary);
-        wait_until_healthy(nodes);
-
-        for node in &*nodes {
-            assert_eq!((contents(node), history(node)), before, "{}", node.options.name());
-            teams.iter().for_each(|it| it.assert_is_unchanged(node));
-        }
-        teams.push(Team::create(&nodes[index], &format!("team-{}", teams.len())));
-    }
-}
-
 /// Asserts that another server restores a backup of this node.
 fn assert_backup_is_restored(node: &Rollcall, binary: &Path) {
     let other = Rollcall::with(Options::cores(1).set("admin.token", TOKEN).with_binary(binary));
@@ -141,23 +124,24 @@ fn assert_backup_is_restored(node: &Rollcall, binary: &Path) {
 }
 
 #[test]
-fn roles_drafts_and_gray_versions_survive_a_rolling_upgrade_and_a_rollback() {
+fn roles_drafts_and_gray_versions_survive_an_upgrade_and_return_in_a_backup() {
     let (previous, current) = (previous_release::binary(), program::binary());
     let cluster = Cluster::new().full_size().set("admin.token", TOKEN);
     let mut nodes = cluster.start_all_with(|_, options| options.with_nacos().with_binary(previous));
     let mut teams = Vec::from(["old", "older"].map(|name| Team::create(&nodes[0], name)));
     assert_backup_is_restored(&nodes[0], current);
 
-    roll(&mut nodes, current, &mut teams);
-    teams.remove(0).finish(&nodes);
+    let before = (contents(&nodes[0]), history(&nodes[0]));
+
+    previous_release::upgrade(&mut nodes);
+    wait_until_healthy(&nodes);
+
+    for node in &nodes {
+        assert_eq!((contents(node), history(node)), before, "{}", node.options.name());
+        teams.iter().for_each(|it| it.assert_is_unchanged(node));
+    }
     teams.push(Team::create(&nodes[0], "new"));
     assert_backup_is_restored(&nodes[0], previous);
-
-    for index in 0..nodes.len() {
-        previous_release::prepare_rollback(&mut nodes[index]);
-        wait_until_healthy(&nodes);
-    }
-    roll(&mut nodes, previous, &mut teams);
     teams.iter().for_each(|it| it.finish(&nodes));
     assert_eq!(get(&nodes[0], "configs/drafts")["drafts"], json!([]));
 }

@@ -150,8 +150,8 @@ impl Client {
         self.received.entry(service.to_owned()).or_default().push((version, server));
     }
 
-    /// Skips an unchanged list with an earlier time. A first list has the current time, but not in a
-    /// mixed cluster or while its slot moves. The next change must still exceed the later time.
+    /// Skips an unchanged list with an earlier time. A first list has the current time, but not
+    /// while its slot moves. The next change must still exceed the later time.
     fn record_over_grpc(&mut self, service: &str, list: &Json, server: SocketAddr) -> Option<()> {
         let time = list["lastRefTime"].as_i64()?;
         let previous = self.instances.insert(service.to_owned(), list["hosts"].clone());

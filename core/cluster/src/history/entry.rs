@@ -112,8 +112,7 @@ pub enum Note {
 pub struct HistoryFilter {
     /// The name of the service.
     pub service: Option<String>,
-    /// Whether `service` is any part of a name, in any case. Link protocol 16 lacks this, so the query tells it.
-    #[serde(skip)]
+    /// Whether `service` is any part of a name, in any case.
     pub is_service_part: bool,
     pub group: Option<String>,
     pub instance_id: Option<String>,

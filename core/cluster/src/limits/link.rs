@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::{
-    JOURNAL_RECORD_BYTES_MAX, LINK_RETRY_MIN, POOLED_BUFFER_BYTES_MAX, SERVICES_PER_CORE_MAX,
+    JOURNAL_RECORD_BYTES_MAX, LINK_RETRY_MAX, LINK_RETRY_MIN, POOLED_BUFFER_BYTES_MAX,
+    SERVICES_PER_CORE_MAX,
 };
 
 /// Maximum body size of a frame between nodes. A change to a service travels whole, as in the
@@ -13,6 +14,13 @@ pub const LINK_FRAME_BYTES_MAX: usize = JOURNAL_RECORD_BYTES_MAX;
 pub const LINK_HELLO_BYTES_MAX: usize = 8 << 10;
 /// Time allowed for a new link to complete its handshake.
 pub const LINK_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a node that waits for the upgrade of its cluster checks the meta nodes.
+pub const UPGRADE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long such a node stays after its wait, so that the other waiting nodes count it before it
+/// closes its port to load its data.
+pub const UPGRADE_LINGER: Duration = UPGRADE_POLL_INTERVAL.saturating_mul(3);
+/// A node of an older release counts as running for this long after it has dialed.
+pub const UPGRADE_DIALER_TTL: Duration = LINK_RETRY_MAX.saturating_add(Duration::from_secs(1));
 /// Maximum number of nodes asked to relay to an unreachable node before it is dialed again.
 pub const LINK_RELAY_ATTEMPTS_MAX: usize = 2;
 /// Interval between heartbeats on a presence link. It is shorter than on other links, so that a

@@ -13,8 +13,8 @@
 //! refusal. Nodes without a secret send no proofs, and a node with a secret refuses them.
 
 use super::frame::{LinkFrame, LinkFrameError, LinkFrameKind, LinkTopic, decode};
-use super::hello::{DialTarget, Hello, ProtocolRange};
-use super::refusal::{LinkRefusal, LinkRefusalReason, SecretMismatch, TlsMismatch};
+use super::hello::{DialTarget, Hello};
+use super::refusal::{LinkRefusal, LinkRefusalReason, SecretMismatch};
 use super::secret::{PROOF_BYTES, Secret};
 use crate::limits::{LINK_CLOCK_SKEW_MAX, LINK_CLOCK_SKEW_WARN, LINK_HELLO_BYTES_MAX};
 
@@ -40,14 +40,6 @@ pub struct Peer {
     /// How far the peer's clock is ahead of ours in milliseconds, negative if behind. Set only if
     /// the skew is large enough to log.
     pub clock_ahead_ms: Option<i64>,
-}
-
-/// A connection without TLS. Nodes with the secret use one only with the previous release, which cannot
-/// derive TLS from it. The proofs cover the protocol versions, so no third party can bring that about.
-#[derive(Clone, Copy, Debug)]
-pub struct Plaintext {
-    /// Whether the cluster may still have a node of the previous release.
-    pub may_meet_previous_release: bool,
 }
 
 /// The result of feeding bytes to a handshake.
@@ -88,7 +80,6 @@ pub struct Handshake {
     hello: Hello,
     secret: Option<Secret>,
     nonce: Nonce,
-    plaintext: Option<Plaintext>,
     /// The messages of both sides so far.
     transcript: Vec<Vec<u8>>,
     awaiting: HandshakeState,
@@ -120,12 +111,7 @@ impl Handshake {
     }
 
     fn new(hello: Hello, secret: Option<Secret>, nonce: Nonce, awaiting: HandshakeState) -> Self {
-        Self { hello, secret, nonce, plaintext: None, transcript: Vec::new(), awaiting }
-    }
-
-    /// Sets whether the connection lacks TLS.
-    pub fn over(self, plaintext: Option<Plaintext>) -> Self {
-        Self { plaintext, ..self }
+        Self { hello, secret, nonce, transcript: Vec::new(), awaiting }
     }
 
     /// Processes all received bytes that are not yet consumed. Responses, including a refusal, are
@@ -286,7 +272,8 @@ impl Handshake {
     fn check_cluster(&self, theirs: &Hello) -> Result<(), LinkRefusal> {
         let (mine, theirs) = (&self.hello.identity, &theirs.identity);
         if mine.protocols.negotiate(theirs.protocols).is_none() {
-            return Err(LinkRefusal::Version { theirs: theirs.protocols, ours: mine.protocols });
+            let (ours, is_meta) = (mine.protocols, theirs.roles.meta);
+            return Err(LinkRefusal::Version { theirs: theirs.protocols, ours, is_meta });
         }
         if mine.cluster != theirs.cluster {
             return Err(LinkRefusal::Cluster {
@@ -297,25 +284,12 @@ impl Handshake {
         Ok(())
     }
 
-    fn check_encryption(&self, protocol: u8) -> Result<(), LinkRefusal> {
-        match self.plaintext.filter(|_| self.secret.is_some()) {
-            Some(_) if protocol >= ProtocolRange::SECRET_TLS => {
-                Err(LinkRefusal::Tls(TlsMismatch::Downgrade))
-            }
-            Some(Plaintext { may_meet_previous_release: false }) => {
-                Err(LinkRefusal::Tls(TlsMismatch::UpgradeEnded))
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Checks the peer's identity, and returns the peer if it is acceptable.
     fn check_peer(&self, wall_ms: u64, theirs: Hello) -> Result<Peer, LinkRefusal> {
         let mine = &self.hello.identity;
         let other = &theirs.identity;
         let protocol = mine.protocols.negotiate(other.protocols);
         let protocol = protocol.expect("the protocol range was checked with the hello");
-        self.check_encryption(protocol)?;
         if other.node == mine.node {
             let is_me = other.incarnation == mine.incarnation;
             return Err(if is_me {

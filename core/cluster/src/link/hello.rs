@@ -60,17 +60,11 @@ pub struct ProtocolRange {
 }
 
 impl ProtocolRange {
-    /// The versions that this build supports: that of the previous release, and its own.
-    pub const SUPPORTED: Self = Self { lowest: 16, highest: 17 };
-
-    /// The first version whose nodes derive TLS from the cluster secret.
-    pub const SECRET_TLS: u8 = 17;
-    /// The release whose highest version is the lowest supported one. A rolling upgrade of an older
-    /// cluster passes through it.
-    pub const OLDEST_RELEASE: &str = "0.13.0";
+    /// The versions that this build supports. A node with only lower ones cannot be in its cluster.
+    pub const SUPPORTED: Self = Self { lowest: 18, highest: 18 };
 
     /// Whether all of these versions are below the supported ones.
-    pub(super) fn is_retired(self) -> bool {
+    pub fn is_retired(self) -> bool {
         self.highest < Self::SUPPORTED.lowest
     }
 

@@ -7,6 +7,9 @@ use super::frame::LinkFrameError;
 use super::hello::{DialTarget, NodeIdentity, ProtocolRange};
 use rollcall_protocol::model::names::NodeId;
 
+/// What to do about nodes without a common protocol version.
+const UPGRADE_PATH: &str = "stop all nodes, and then start the newer release on each";
+
 /// Why this node refuses a link.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LinkRefusal {
@@ -20,6 +23,8 @@ pub enum LinkRefusal {
         theirs: ProtocolRange,
         /// This node's versions.
         ours: ProtocolRange,
+        /// Whether the peer is a meta node.
+        is_meta: bool,
     },
     /// The peer belongs to a cluster with another name.
     #[error(
@@ -133,16 +138,9 @@ pub enum TlsMismatch {
         "the peer closed the connection during the TLS handshake: it may be stopping, run release 0.13.0 or earlier, require certificates, or have no cluster secret; see its log"
     )]
     SecretDeclined,
-    /// Both nodes support TLS with the cluster secret, but the connection has none.
-    #[error(
-        "the link would not be encrypted, although both nodes support that: check that no proxy or firewall blocks TLS between them"
-    )]
-    Downgrade,
-    /// The peer runs the previous release, after all members have run this one.
-    #[error(
-        "the peer runs release 0.13.0, which does not encrypt its links: upgrade it, or for a rollback set [cluster] allow_plaintext = true"
-    )]
-    UpgradeEnded,
+    /// The peer has the cluster secret, but has dialed without TLS.
+    #[error("the peer has the cluster secret, but does not encrypt its link")]
+    Unencrypted,
     /// One side did not trust the other, or disconnected. Holds the underlying error message.
     #[error("TLS handshake failed: {0}")]
     Handshake(Box<str>),
@@ -236,7 +234,7 @@ impl fmt::Display for LinkRefusalReason {
             Self::Timeout => "the handshake timed out",
             Self::Full => "the peer has reached its limit of cluster connections",
             Self::Version => {
-                return write!(f, "the nodes have no protocol version in common: {}", upgrade_path());
+                return write!(f, "the nodes have no protocol version in common: {UPGRADE_PATH}");
             }
             Self::Cluster => "the peer belongs to another cluster: compare [cluster] name on both nodes, and check that neither data directory comes from another cluster",
             Self::Secret => "the cluster secrets differ: compare [cluster] secret_file on both nodes",
@@ -276,18 +274,8 @@ impl LinkRefusal {
 }
 
 /// What to do about a peer with these versions, none of which this node supports.
-fn version_remedy(theirs: ProtocolRange) -> String {
-    if theirs.is_retired() { upgrade_path() } else { "upgrade the older node".to_owned() }
-}
-
-/// A node that cannot join does not vote, so stopping an older node could cost the Raft majority.
-fn upgrade_path() -> String {
-    let release = ProtocolRange::OLDEST_RELEASE;
-    format!(
-        "if a node runs a release before {release}, upgrade to {release} first, or stop all nodes and then \
-         start this release on each; if the newer node cannot join the cluster, roll it back before you \
-         stop another node"
-    )
+fn version_remedy(theirs: ProtocolRange) -> &'static str {
+    if theirs.is_retired() { UPGRADE_PATH } else { "upgrade the older node" }
 }
 
 /// Formats a clock skew as `12 s ahead of` or `12 s behind`.

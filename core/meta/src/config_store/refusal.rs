@@ -77,7 +77,7 @@ pub enum ConfigRefusal {
         /// The maximum size.
         limit: usize,
     },
-    /// Unused. It holds an index of link protocol 16.
+    /// Only read: the results in a snapshot of an earlier release can have it.
     #[serde(rename = "OlderNodes")]
     Retired { why: String },
 }

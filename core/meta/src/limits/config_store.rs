@@ -65,8 +65,6 @@ pub const CONFIG_DRAFTS_SHARE: usize = 4;
 pub const CONFIG_COMMENT_BYTES_MAX: usize = 1 << 10;
 /// The memory that an entry takes in the maps of a node, beyond its encoded size.
 pub const CONFIG_MEMORY_OVERHEAD_BYTES: usize = 320;
-/// How often a node checks whether it may raise the format of the store.
-pub const FORMAT_RAISE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the memory limit of a node that has left the cluster still applies, so that it can return.
 pub const CONFIG_DEPARTED_LIMIT_TTL: Duration = Duration::from_secs(600);
 /// Maximum encoded size of an entry or of a command, apart from its key, attributes and content.

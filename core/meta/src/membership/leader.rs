@@ -20,7 +20,6 @@ use crate::cluster::{ClusterCommand, ClusterState, NodeRecord};
 use crate::cluster_settings::ClusterSetting;
 use crate::leases::NodeLeases;
 use crate::limits;
-use rollcall_cluster::link::ProtocolRange;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::NodeId;
 
@@ -229,7 +228,6 @@ impl Leader {
             failover_room: FailoverRoom::collect(turn.state(), &self.board),
             index: turn.log.last_command(),
             unhealthy: unhealthy.into_values().collect(),
-            protocol: ProtocolRange::SUPPORTED.highest,
             founder: self.founder(turn),
         }
     }

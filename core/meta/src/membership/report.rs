@@ -36,6 +36,7 @@ pub struct HealthReport {
     /// Whether it can serve.
     pub is_ready: bool,
     /// Why it is unready or degraded. Empty while it is joining in the ordinary way.
+    #[serde(with = "rollcall_protocol::message::keyed")]
     pub reasons: Vec<Message>,
     /// The peers that its data links do not reach.
     pub silent_peers: Vec<SilentPeer>,
@@ -43,14 +44,11 @@ pub struct HealthReport {
     pub settings: ConfiguredSettings,
     /// The number of publishers that it restored from its journals.
     pub restored_publishers: u64,
-    /// What the planner needs to know. It is sent after the report.
-    #[serde(skip)]
+    /// What the planner needs to know.
     pub condition: Option<NodeCondition>,
-    /// Its signs of overload. They are sent after the condition.
-    #[serde(skip)]
+    /// Its signs of overload.
     pub load: LoadSigns,
-    /// Its memory figures. They are sent after the signs of overload.
-    #[serde(skip)]
+    /// Its memory figures.
     pub memory: NodeMemory,
 }
 
@@ -84,15 +82,10 @@ pub struct HealthSummary {
     pub unhealthy: Vec<UnhealthyNode>,
     /// The data node that must join first, while the cluster has no slot table.
     pub founder: Option<NodeId>,
-    /// The members with signs of overload. They are sent after the summary.
-    #[serde(skip)]
+    /// The members with signs of overload.
     pub loads: Vec<(NodeId, LoadSigns)>,
-    /// The members' memory figures. They are sent after the signs of overload.
-    #[serde(skip)]
+    /// The members' memory figures.
     pub failover_room: FailoverRoom,
-    /// The sender's highest link protocol, which the recipient knows from the handshake.
-    #[serde(skip)]
-    pub protocol: u8,
 }
 
 /// A node that is unready, degraded or lost.
@@ -107,6 +100,7 @@ pub struct UnhealthyNode {
     /// Whether it was removed as dead, and sends no reports.
     pub is_down: bool,
     /// What is wrong.
+    #[serde(with = "rollcall_protocol::message::keyed")]
     pub reasons: Vec<Message>,
 }
 
@@ -133,6 +127,7 @@ pub(super) struct Reporter {
     /// The leader that received the last report, and that report.
     sent: Option<(NodeId, HealthReport)>,
     summary: HealthSummary,
+    has_summary: bool,
     received_at: SteadyTime,
     without_founder: Streak,
 }
@@ -144,6 +139,7 @@ impl Reporter {
             stored: BTreeMap::new(),
             sent: None,
             summary: HealthSummary::default(),
+            has_summary: false,
             received_at: SteadyTime::default(),
             without_founder: Streak::default(),
         }
@@ -188,20 +184,19 @@ impl Reporter {
         selected.fold(LoadSigns::default(), |all, (_, load)| all.union(*load))
     }
 
-    /// Returns whether the summary has another founder, other loads or another protocol.
+    /// Returns whether the summary is the first, or has another founder or other loads.
     pub(super) fn on_summary(&mut self, time: SteadyTime, summary: HealthSummary) -> bool {
         self.received_at = time;
         // A leader that sends summaries names a founder in the end.
         self.without_founder = Streak::default();
         let previous = std::mem::replace(&mut self.summary, summary);
-        previous.founder != self.summary.founder
-            || previous.loads != self.summary.loads
-            || previous.protocol != self.summary.protocol
+        let is_first = !std::mem::replace(&mut self.has_summary, true);
+        is_first || previous.founder != self.summary.founder || previous.loads != self.summary.loads
     }
 
     /// Whether a leader has sent a summary lately, which shows that it receives this node's messages.
     pub(super) fn has_summary(&self) -> bool {
-        self.summary.protocol > 0
+        self.has_summary
     }
 
     /// The number of nodes that wait to join, and have no fault.
@@ -239,7 +234,7 @@ impl Reporter {
     ) -> HealthReport {
         let ttl = limits::HEALTH_SUMMARY_TTL + turn.load.cluster().timeout_extension();
         if turn.time.since(self.received_at) >= ttl {
-            self.summary = HealthSummary::default();
+            (self.summary, self.has_summary) = (HealthSummary::default(), false);
         }
         let report = self.describe(turn, health, memory);
         if let Some(leader) = turn.log.followed_leader() {

@@ -110,7 +110,6 @@ fn while_a_cluster_changes_to_certificates_nodes_that_have_none_yet_use_the_secr
         changed.reaches(3).await;
         former.reaches(2).await;
         until(|| strict.refused(LinkRefusalReason::Tls) >= 1).await;
-        until(|| former.local.link_table().counts().refused_by_peer["tls"] >= 1).await;
         until(|| former.refused(LinkRefusalReason::Tls) >= 2).await;
 
         // The dialer sees a link slightly before the other side does.

@@ -24,8 +24,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for another node's answer.
 pub fn timeout(query: &AdminPeerQuery) -> Duration {
     match query {
-        AdminPeerQuery::History(HistoryQuery::Search(_) | HistoryQuery::SearchByPart(_))
-        | AdminPeerQuery::Scoped(_, ScopedQuery::History(_) | ScopedQuery::HistoryByPart(_)) => {
+        AdminPeerQuery::History(HistoryQuery::Search(_))
+        | AdminPeerQuery::Scoped(_, ScopedQuery::History(_)) => {
             TIMEOUT + limits::history_query_timeout(limits::HISTORY_BYTES_MAX)
         }
         AdminPeerQuery::Console(Survey::Pressure) => limits::PRESSURE_QUERY_TIMEOUT,
@@ -69,9 +69,6 @@ async fn answer_scoped(node: &dyn AdminNode, query: ScopedQuery) -> Option<Vec<u
         ScopedQuery::Scan(request) => survey::answer(node, &Survey::Scan(request)).await,
         ScopedQuery::Page(request) => {
             catalog::answer_peer(node, CatalogPeerQuery::Page(request)).await
-        }
-        ScopedQuery::HistoryByPart(filter) => {
-            history::answer(node, HistoryQuery::SearchByPart(filter)).await
         }
         ScopedQuery::History(filter) => history::answer(node, HistoryQuery::Search(filter)).await,
         ScopedQuery::Subscribers(filter) => {

@@ -31,10 +31,7 @@ pub(crate) use notes::{ListVersion, OverrideNote};
 pub use notes::{attributed, record_failover};
 
 peer_queries! {
-    Search(filter: HistoryFilter) -> json(HistoryPage) = History(match filter.is_service_part {
-        true => HistoryQuery::SearchByPart(filter),
-        false => HistoryQuery::Search(filter),
-    });
+    Search(filter: HistoryFilter) -> json(HistoryPage) = History(HistoryQuery::Search(filter));
 }
 
 /// The merged history of all nodes that answered.
@@ -104,9 +101,6 @@ pub async fn search(
 pub async fn answer(node: &dyn AdminNode, query: HistoryQuery) -> Option<Vec<u8>> {
     match query {
         HistoryQuery::Search(filter) => answer_search(node, filter).await,
-        HistoryQuery::SearchByPart(filter) => {
-            answer_search(node, HistoryFilter { is_service_part: true, ..filter }).await
-        }
         HistoryQuery::Note(json) => {
             let note = serde_json::from_str(&json).ok()?;
             node.facts().history?.append_note(note, false);

@@ -25,7 +25,7 @@ pub enum CatalogPeerQuery {
     NamesInBitmap(Vec<u64>, NameQuery),
     /// The numbers of the services and instances that it stores.
     Totals(TotalsQuery),
-    /// The services that have appeared or left, in the slots with these words. From protocol 17.
+    /// The services that have appeared or left, in the slots with these words.
     NameChanges(NameFollow, Option<Vec<u64>>),
 }
 

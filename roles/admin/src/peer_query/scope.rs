@@ -16,7 +16,6 @@ pub enum ScopedQuery {
     Page(PageRequest),
     History(HistoryFilter),
     Subscribers(HistoryFilter),
-    HistoryByPart(HistoryFilter),
 }
 
 /// The patterns of a key for services. The default has none.

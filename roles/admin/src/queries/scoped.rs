@@ -56,7 +56,6 @@ impl ScopedNode {
             Console(Survey::Scan(request)) => ScopedQuery::Scan(request),
             Catalog(CatalogPeerQuery::Page(request)) => ScopedQuery::Page(request),
             History(HistoryQuery::Search(filter)) => ScopedQuery::History(filter),
-            History(HistoryQuery::SearchByPart(filter)) => ScopedQuery::HistoryByPart(filter),
             History(HistoryQuery::Subscribers(filter)) => ScopedQuery::Subscribers(filter),
             Registrations(_, ref id)
             | Console(Survey::Service(ref id) | Survey::ServiceFrom(ref id, _))

@@ -40,7 +40,6 @@ peer_queries! {
 /// This node's result as JSON, or `None` if a core does not respond.
 pub async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<u8>> {
     let json = match survey {
-        Survey::Retired(..) => return None,
         Survey::Service(id) => serde_json::to_vec(&service::local_service(node, id, 0).await.ok()?),
         Survey::ServiceFrom(id, skipped) => {
             serde_json::to_vec(&service::local_service(node, id, *skipped).await.ok()?)
@@ -68,9 +67,7 @@ pub async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<u8>> {
         Survey::CutOffs(edits) => {
             serde_json::to_vec(&cut_offs::local_cut_offs(node, edits).await.ok()?)
         }
-        Survey::Centers => serde_json::to_vec(&centers::SentReport::of_reports(
-            centers::local_reports(node).await.ok()?,
-        )),
+        Survey::Centers => serde_json::to_vec(&centers::local_reports(node).await.ok()?),
         Survey::Pressure => serde_json::to_vec(&node.facts().pressure),
         Survey::Load => serde_json::to_vec(&load::local_load(node).await.ok()?),
     };

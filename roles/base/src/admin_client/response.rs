@@ -89,11 +89,7 @@ impl AdminResponse {
 
     /// Whether the path is served, and its object does not exist.
     pub fn lacks_object(&self) -> bool {
-        // A node of 0.13.0 sends no code.
-        let lacks_path = |why: String| {
-            self.has_code(&["no_such_path"]) || why.starts_with("no such path on this port")
-        };
-        self.status == 404 && !self.message().is_none_or(lacks_path)
+        self.status == 404 && self.message().is_some() && !self.has_code(&["no_such_path"])
     }
 
     /// The start of the body, for an error.

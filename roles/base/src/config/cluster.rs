@@ -46,7 +46,7 @@ pub struct ClusterConfig {
     /// The secret as earlier releases read it, if its file has a byte order mark.
     #[serde(skip)]
     pub undecoded_secret: Option<Secret>,
-    /// Whether nodes of the previous release may link in plaintext after an upgrade has ended.
+    /// Has no effect. The key is documented, so it stays valid.
     pub allow_plaintext: bool,
     /// The nodes that run the meta role; empty for a standalone node.
     pub meta: Vec<MetaNode>,

@@ -10,7 +10,6 @@ use rollcall_io::executor::rt;
 use rollcall_io::links::refuses_connections;
 use rollcall_meta_core::membership::{Action, Event, HealthReport, HealthSummary};
 use rollcall_meta_core::{MetaCommand, drained};
-use rollcall_protocol::message::MessageParts;
 use rollcall_protocol::model::names::NodeId;
 use rollcall_raft::database::encode;
 
@@ -141,20 +140,11 @@ impl ClusterMember {
     }
 
     fn send_report(&self, leader: NodeId, report: &HealthReport) {
-        let body = encode(&(
-            report,
-            report.condition,
-            report.load,
-            report.memory,
-            MessageParts::of(&report.reasons),
-        ));
-        self.notify(&[leader], HEALTH_REPORT, &body);
+        self.notify(&[leader], HEALTH_REPORT, &encode(report));
     }
 
     fn send_summary(&self, nodes: &[NodeId], summary: &HealthSummary) {
-        let reasons = MessageParts::of(summary.unhealthy.iter().flat_map(|it| &it.reasons));
-        let body = encode(&(summary, &summary.loads, &summary.failover_room, reasons));
-        self.notify(nodes, HEALTH_SUMMARY, &body);
+        self.notify(nodes, HEALTH_SUMMARY, &encode(summary));
     }
 
     fn notify(&self, nodes: &[NodeId], topic: LinkTopic, body: &[u8]) {

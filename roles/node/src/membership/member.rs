@@ -194,13 +194,6 @@ impl ClusterMember {
         self.wait_until(|| self.machine().is_in_sync()).await;
     }
 
-    /// Whether this node has a link to each other member, and no former member is expected back.
-    pub(crate) fn is_linked_to_all(&self) -> bool {
-        let machine = self.machine();
-        let mut others = machine.state().nodes().filter(|it| it.id != machine.me().id);
-        machine.absent_nodes().is_empty() && others.all(|it| self.links.is_up(it.id))
-    }
-
     /// Waits until the node can serve.
     pub(crate) async fn wait_ready(&self) {
         self.wait_until(|| self.machine().problem().is_none()).await;

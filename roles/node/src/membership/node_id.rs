@@ -25,16 +25,32 @@ pub(crate) struct NodeIdError {
 pub(crate) fn load_or_create(directory: &Path, runs_meta: bool) -> Result<NodeId, NodeIdError> {
     let file = directory.join(FILE);
     let wrong = |why: String| NodeIdError { file: file.clone(), why };
-    let stored = check_regular_file(&file).and_then(|()| read_if_exists(&file));
-    let stored = stored.map_err(|error| wrong(format!("cannot be read: {error}")))?;
     let keeps_id = !(runs_meta && RaftFile::is_absent_from(directory));
-    if let Some(stored) = stored.filter(|_| keeps_id) {
-        return parse(&stored).ok_or_else(|| wrong("is damaged".to_owned()));
+    if let Some(stored) = read(&file)?.filter(|_| keeps_id) {
+        return parse_file(&file, &stored);
     }
     let node = NodeId((u64::from_le_bytes(random_bytes()) >> 1).max(1));
     let written = replace(&file, text(node).as_bytes());
     written.map_err(|error| wrong(format!("cannot be written: {error}")))?;
     Ok(node)
+}
+
+/// The id in `directory`, if it has one.
+pub(crate) fn load(directory: &Path) -> Result<Option<NodeId>, NodeIdError> {
+    let file = directory.join(FILE);
+    read(&file)?.map(|stored| parse_file(&file, &stored)).transpose()
+}
+
+fn read(file: &Path) -> Result<Option<Vec<u8>>, NodeIdError> {
+    let stored = check_regular_file(file).and_then(|()| read_if_exists(file));
+    stored.map_err(|error| NodeIdError {
+        file: file.to_owned(),
+        why: format!("cannot be read: {error}"),
+    })
+}
+
+fn parse_file(file: &Path, stored: &[u8]) -> Result<NodeId, NodeIdError> {
+    parse(stored).ok_or_else(|| NodeIdError { file: file.to_owned(), why: "is damaged".to_owned() })
 }
 
 fn text(node: NodeId) -> String {

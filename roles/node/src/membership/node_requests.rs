@@ -57,8 +57,6 @@ enum NodeRequestKind {
     /// To a meta node: remove this dead node from the voters. The response is success or a reason.
     #[serde(rename = "Dismiss")]
     RemoveVoter(NodeId),
-    /// No supported release sends it. It keeps the indexes of the following variants.
-    Retired,
     /// The response is [`NodePorts`].
     Ports,
     /// The response is the memory that the node gives to config entries.
@@ -84,7 +82,7 @@ impl NodeRequestKind {
 
     fn timeout(&self) -> Duration {
         match self {
-            Self::Counts | Self::Clients | Self::ConfigShare | Self::Retired => COUNT_TIMEOUT,
+            Self::Counts | Self::Clients | Self::ConfigShare => COUNT_TIMEOUT,
             Self::ConfigVersions(_) => limits::STATE_REQUEST_TIMEOUT,
             Self::AdminQuery(query) => peer_queries::timeout(query),
             Self::RunMeta(_) | Self::RemoveVoter(_) => META_CHANGE_TIMEOUT,
@@ -185,7 +183,6 @@ impl ClusterMember {
             NodeRequestKind::Clients => Some(encode(&self.clients.by_node())),
             NodeRequestKind::RunMeta(runs) => Some(encode(&self.set_meta_role(runs).await)),
             NodeRequestKind::RemoveVoter(node) => Some(encode(&self.remove_voter(node).await)),
-            NodeRequestKind::Retired => None,
             NodeRequestKind::ConfigShare => {
                 Some(encode(&self.node.settings.upgrade()?.config_memory.borrow().share()))
             }

@@ -5,10 +5,8 @@ use std::rc::Rc;
 
 use rollcall_cluster::link::{LinkTopic, Peer};
 use rollcall_io::links::{LinkService, ReplyFuture};
-use rollcall_meta_core::membership::{Event, HealthReport, HealthSummary};
-use rollcall_protocol::message::MessageParts;
+use rollcall_meta_core::membership::Event;
 use rollcall_raft::database::{decode, encode};
-use serde::de::DeserializeOwned;
 
 use super::actions::{HEALTH_REPORT, HEALTH_SUMMARY};
 use super::member::ClusterMember;
@@ -45,7 +43,6 @@ impl LinkService for MembershipService {
         let (Some(member), node) = (self.member.get(), from.hello.identity.node) else {
             return;
         };
-        let protocol = from.hello.identity.protocols.highest;
         let event = match topic {
             RENEW => {
                 if let Some(renewal) = decode(&body) {
@@ -53,16 +50,8 @@ impl LinkService for MembershipService {
                 }
                 None
             }
-            HEALTH_REPORT => with_parts(&body).map(|((report, condition, load, memory), parts)| {
-                let mut report = HealthReport { condition, load, memory, ..report };
-                parts.restore(&mut report.reasons);
-                Event::Report(node, report)
-            }),
-            HEALTH_SUMMARY => with_parts(&body).map(|((summary, loads, failover_room), parts)| {
-                let mut summary = HealthSummary { loads, failover_room, protocol, ..summary };
-                parts.restore(summary.unhealthy.iter_mut().flat_map(|it| &mut it.reasons));
-                Event::Summary(node, summary)
-            }),
+            HEALTH_REPORT => decode(&body).map(|report| Event::Report(node, report)),
+            HEALTH_SUMMARY => decode(&body).map(|summary| Event::Summary(node, summary)),
             ROUND_REQUEST => decode(&body).map(|request| Event::RoundRequest(node, request)),
             _ => None,
         };
@@ -70,9 +59,4 @@ impl LinkService for MembershipService {
             member.handle(event);
         }
     }
-}
-
-/// Decodes a value and the parts of its messages, which link protocol 16 does not have.
-fn with_parts<T: DeserializeOwned>(body: &[u8]) -> Option<(T, MessageParts)> {
-    decode(body).or_else(|| Some((decode(body)?, MessageParts::default())))
 }

@@ -1,8 +1,9 @@
-//! A node refuses the links of releases before 0.13.0 and logs the remedy, but takes over their stores.
+//! A node refuses the links of older releases and logs the remedy, but takes over their stores.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::SystemTime;
 use std::{fs, thread};
 
@@ -14,12 +15,12 @@ use rollcall_protocol::model::names::NodeId;
 use rollcall_tests::cluster::{SECRET, restart_all};
 use rollcall_tests::{Cluster, Options, Rollcall, eventually, wait_for};
 
-const REMEDY: &str = "upgrade to 0.13.0 first, or stop all nodes";
-/// The protocols of 0.1.0, 0.6.0 and 0.12.0. All releases have the same layout of the hello.
-const OLDER: [ProtocolRange; 3] = [
+const REMEDY: &str = "stop all nodes, and then start the newer release on each";
+/// The protocols of 0.1.0, 0.12.0 and 0.14.0. All releases have the same layout of the hello.
+pub(super) const OLDER: [ProtocolRange; 3] = [
     ProtocolRange { lowest: 1, highest: 1 },
-    ProtocolRange { lowest: 8, highest: 9 },
     ProtocolRange { lowest: 10, highest: 15 },
+    ProtocolRange { lowest: 16, highest: 17 },
 ];
 
 fn wall_ms() -> u64 {
@@ -27,7 +28,7 @@ fn wall_ms() -> u64 {
     u64::try_from(now.as_millis()).expect("a clock")
 }
 
-fn old_hello(address: SocketAddr, protocols: ProtocolRange) -> Hello {
+fn old_hello(address: SocketAddr, protocols: ProtocolRange, roles: Roles) -> Hello {
     let identity = NodeIdentity {
         cluster: "prod".into(),
         cluster_id: Some(7),
@@ -35,7 +36,7 @@ fn old_hello(address: SocketAddr, protocols: ProtocolRange) -> Hello {
         node: NodeId(9),
         name: "old-node".into(),
         incarnation: 9,
-        roles: Roles::ALL,
+        roles,
         protocols,
         advertised: Advertised { links: address.to_string().into(), clients: None },
     };
@@ -69,24 +70,36 @@ fn complete(mut stream: TcpStream, mut handshake: Handshake, mut out: Vec<u8>) -
     }
 }
 
-/// Accepts handshakes as an old node until the tests end.
-fn listen_as_old_node(address: SocketAddr, protocols: ProtocolRange) {
+/// Accepts handshakes as an old meta node, until the result is dropped.
+pub(super) fn listen_as_old_node(address: SocketAddr, protocols: ProtocolRange) -> Arc<()> {
     let listener = wait_for("the port is free", || TcpListener::bind(address).ok());
+    let running = Arc::new(());
+    let observed = Arc::downgrade(&running);
     thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            complete(
-                stream,
-                Handshake::accept(old_hello(address, protocols), secret(), [9; 32]),
-                Vec::new(),
-            );
+        for stream in listener.incoming().flatten().take_while(|_| observed.strong_count() > 0) {
+            let hello = old_hello(address, protocols, Roles::ALL);
+            complete(stream, Handshake::accept(hello, secret(), [9; 32]), Vec::new());
         }
     });
+    running
 }
 
-fn dial_as_old_node(from: SocketAddr, to: SocketAddr, protocols: ProtocolRange) -> Option<()> {
+/// Dials as an old session node.
+pub(super) fn dial_as_old_node(
+    from: SocketAddr,
+    to: SocketAddr,
+    protocols: ProtocolRange,
+) -> Option<()> {
+    let hello = old_hello(from, protocols, Roles { session: true, data: false, meta: false });
     let mut out = Vec::new();
-    let handshake = Handshake::dial(old_hello(from, protocols), secret(), [9; 32], &mut out);
+    let handshake = Handshake::dial(hello, secret(), [9; 32], &mut out);
     complete(TcpStream::connect(to).ok()?, handshake, out)
+}
+
+/// The old nodes of these tests have no TLS, so only a node without the secret dials them.
+pub(super) fn without_secret(mut options: Options) -> Options {
+    options.settings.retain(|(key, _)| *key != "cluster.secret_file");
+    options
 }
 
 fn wait_for_remedy(node: &Rollcall, cause: &str) {
@@ -112,10 +125,13 @@ fn a_node_that_an_older_one_dials_logs_the_remedy() {
 fn a_node_that_dials_an_older_one_logs_the_remedy() {
     for protocols in OLDER {
         let cluster = Cluster::new();
-        listen_as_old_node(cluster.peer_addresses[1], protocols);
+        let _old = listen_as_old_node(cluster.peer_addresses[1], protocols);
 
         for options in [cluster.options(0), cluster.non_meta_options("guest")] {
-            wait_for_remedy(&Rollcall::launch(options), "no protocol version in common");
+            wait_for_remedy(
+                &Rollcall::launch(without_secret(options)),
+                "no protocol version in common",
+            );
         }
     }
 }
@@ -124,9 +140,9 @@ fn a_node_that_dials_an_older_one_logs_the_remedy() {
 fn a_majority_of_empty_nodes_founds_no_cluster_beside_an_older_node() {
     let cluster = Cluster::new();
     let older = cluster.peer_addresses[2];
-    listen_as_old_node(older, OLDER[2]);
+    let _old = listen_as_old_node(older, OLDER[2]);
 
-    let nodes = [0, 1].map(|index| Rollcall::launch(cluster.options(index)));
+    let nodes = [0, 1].map(|index| Rollcall::launch(without_secret(cluster.options(index))));
 
     for node in &nodes {
         wait_for_remedy(node, "no protocol version in common");
@@ -142,16 +158,13 @@ fn a_majority_of_empty_nodes_founds_no_cluster_beside_an_older_node() {
 fn a_stray_old_node_prevents_neither_a_restart_nor_a_join() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    eventually("each node knows that no older one is left", || {
-        nodes.iter().all(|it| !it.logged("links without encryption are refused").is_empty())
-    });
     nodes.iter_mut().for_each(Rollcall::kill_now);
-    listen_as_old_node(cluster.peer_addresses[2], OLDER[2]);
+    let _old = listen_as_old_node(cluster.peer_addresses[2], OLDER[2]);
 
     restart_all(&mut nodes[..2]);
     let _guest = Rollcall::with(cluster.non_meta_options("guest"));
 
-    // The cluster no longer dials without TLS, so it cannot learn the versions of that node.
+    // A node with the secret never dials without TLS, so it cannot learn the versions of that node.
     eventually("the node logs the likely cause", || {
         nodes[0].log().iter().any(|line| line.contains("run release 0.13.0 or earlier"))
     });

@@ -207,9 +207,6 @@ fn blocking_tls_makes_no_node_fall_back_to_plaintext() {
         move |bytes: &[u8]| blocks.load(Ordering::Relaxed) && bytes.starts_with(&[0x16, 3]);
     let (mut nodes, relays) = tap.start(&mut cluster, blocks, |_, it| it);
     wait_until_settled(&nodes);
-    eventually("each node knows that no older one is left", || {
-        nodes.iter().all(|it| !it.logged("links without encryption are refused").is_empty())
-    });
     assert!(nodes[2].stop().success());
 
     is_blocking.store(true, Ordering::Relaxed);

@@ -126,46 +126,31 @@ fn two_nodes_of_a_cluster_know_each_other_afterwards() {
     let (seen, seen_by) = (seen.expect("a peer"), seen_by.expect("a peer"));
     assert_eq!(seen.hello.identity, hello(2).identity);
     assert_eq!(seen_by.hello, hello(1));
-    assert_eq!((seen.protocol, seen.clock_ahead_ms), (17, None));
+    assert_eq!((seen.protocol, seen.clock_ahead_ms), (18, None));
     assert_eq!(seen.hello.purpose, LinkPurpose::RAFT);
 }
 
 #[test]
-fn a_link_to_the_previous_release_runs_at_its_protocol() {
-    let mut older = hello(2);
-    older.identity.protocols = ProtocolRange { lowest: 10, highest: 16 };
+fn a_link_runs_at_the_highest_common_protocol() {
+    let mut newer = hello(2);
+    newer.identity.protocols.highest += 1;
 
-    for pair in [Pair::new(hello(1), older.clone()), Pair::new(older, hello(1))] {
+    for pair in [Pair::new(hello(1), newer.clone()), Pair::new(newer, hello(1))] {
         for side in pair.outcomes() {
-            assert_eq!(side.expect("no refusal").expect("a peer").protocol, 16);
+            let protocol = side.expect("no refusal").expect("a peer").protocol;
+            assert_eq!(protocol, ProtocolRange::SUPPORTED.highest);
         }
     }
 }
 
 #[test]
-fn plaintext_is_only_for_the_previous_release_and_only_until_the_upgrade_ends() {
-    let mut older = hello(1);
-    older.identity.protocols.highest = 16;
-    let over_plaintext = |dialler: &Hello, may_meet_previous_release| {
-        let pair = Pair::new(dialler.clone(), hello(2));
-        let dialled = pair.dialled.over(Some(Plaintext { may_meet_previous_release }));
-        Pair { dialled, ..pair }.outcomes()
-    };
-
-    assert!(over_plaintext(&older, true).iter().all(|side| matches!(side, Ok(Some(_)))));
-    let refusals = [over_plaintext(&older, false), over_plaintext(&hello(1), true)];
-    let expected = [TlsMismatch::UpgradeEnded, TlsMismatch::Downgrade];
-    assert_eq!(refusals.map(|it| refused(it).0), expected.map(LinkRefusal::Tls));
-}
-
-#[test]
-fn both_ends_of_a_link_to_an_older_release_name_the_release_to_pass_through() {
+fn both_ends_of_a_link_to_an_older_release_name_the_remedy() {
     let mut older = hello(2);
-    older.identity.protocols = ProtocolRange { lowest: 8, highest: 9 };
+    older.identity.protocols = ProtocolRange { lowest: 16, highest: 17 };
 
     for side in Pair::new(older, hello(1)).outcomes() {
         let refusal = side.expect_err("no common protocol").to_string();
-        assert!(refusal.contains("upgrade to 0.13.0 first, or stop all nodes"), "{refusal}");
+        assert!(refusal.contains("stop all nodes, and then start the newer release"), "{refusal}");
     }
 }
 

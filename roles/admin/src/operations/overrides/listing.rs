@@ -173,7 +173,6 @@ pub async fn answer(node: &dyn AdminNode, query: OverrideQuery) -> Option<Vec<u8
         }
         OverrideQuery::Room(service, bytes) => encode(&has_local_room(node, &service, bytes).await),
         OverrideQuery::Failovers(service) => return failovers::answer(node, service).await,
-        OverrideQuery::Retired => return None,
     })
 }
 

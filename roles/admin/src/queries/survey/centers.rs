@@ -7,9 +7,8 @@ use rollcall_core::query::centers::CenterReport;
 use rollcall_core::query::{Query, QueryResult};
 use rollcall_meta_core::centers::Center;
 use rollcall_protocol::message;
-use rollcall_protocol::message::{Message, MessageParts, ToMessage};
+use rollcall_protocol::message::{Message, ToMessage};
 use rollcall_protocol::model::names::{CoreId, Name};
-use serde::{Deserialize, Serialize};
 
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::Survey;
@@ -17,7 +16,7 @@ use crate::queries::gather::unexpected_answer;
 use crate::queries::peers::{ask_all, peer_queries};
 
 peer_queries! {
-    CentersQuery -> json(Vec<SentReport>) = Console(Survey::Centers);
+    CentersQuery -> json(Vec<CenterReport>) = Console(Survey::Centers);
 }
 
 /// The reports of a session node, or why there are none.
@@ -59,13 +58,9 @@ pub fn gather(node: &dyn AdminNode) -> impl Future<Output = BTreeMap<Name, Cente
             let reports = own.await.map_err(|error| error.to_message());
             nodes.push(NodeReports { name: own_name, reports });
         }
-        nodes.extend(others.await.into_iter().map(|(peer, reports)| {
-            NodeReports {
-                reports: reports
-                    .map(SentReport::into_reports)
-                    .map_err(|_| message!("no_response", "no response")),
-                name: Some(peer.name),
-            }
+        nodes.extend(others.await.into_iter().map(|(peer, reports)| NodeReports {
+            reports: reports.map_err(|_| message!("no_response", "no response")),
+            name: Some(peer.name),
         }));
         centers.into_iter().map(|it| (it.name.clone(), health(&it.name, &nodes))).collect()
     }
@@ -143,36 +138,6 @@ fn add_node(health: &mut CenterHealth, node: Option<&str>, cores: &[&CenterRepor
             service: oldest.service.as_ref().map(ToMessage::to_message),
             nodes: Vec::from_iter(node),
         }),
-    }
-}
-
-/// A report for another node.
-#[derive(Serialize, Deserialize)]
-pub(super) struct SentReport {
-    #[serde(flatten)]
-    report: CenterReport,
-    /// Link protocol 16 has only the texts.
-    #[serde(default)]
-    parts: MessageParts,
-}
-
-impl SentReport {
-    pub(super) fn of_reports(reports: Vec<CenterReport>) -> Vec<Self> {
-        let sent = reports.into_iter().map(|report| {
-            let messages = report.problem.iter().map(|it| &it.cause).chain(&report.warning);
-            Self { parts: MessageParts::of(messages), report }
-        });
-        sent.collect()
-    }
-
-    fn into_reports(sent: Vec<Self>) -> Vec<CenterReport> {
-        let reports = sent.into_iter().map(|Self { mut report, parts }| {
-            parts.restore(
-                report.problem.iter_mut().map(|it| &mut it.cause).chain(&mut report.warning),
-            );
-            report
-        });
-        reports.collect()
     }
 }
 
