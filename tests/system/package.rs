@@ -17,6 +17,17 @@ echo 'SYNC_OPTIONS=--from 127.0.0.2:9615 --namespace prod' > /etc/rollcall/confi
 systemctl enable --now rollcall-config-sync
 ";
 
+/// Runs the script that ends an upgrade, as dpkg does.
+fn assert_upgrade_from_an_older_protocol_restarts_no_node(host: &SystemdHost) {
+    let processes = || ["rollcall", INSTANCE].map(|unit| host.property_of(unit, "MainPID"));
+    let before = processes();
+
+    let output = host.shell("/var/lib/dpkg/info/rollcall.postinst configure 0.14.0 2>&1");
+
+    assert!(output.expect("the script succeeds").contains("stop all nodes, and start them again"));
+    assert_eq!(processes(), before);
+}
+
 #[test]
 fn a_package_serves_once_installed_and_keeps_its_data_until_purged() {
     // Build first: booting the host moves this thread into a network without outside access.
@@ -40,6 +51,8 @@ fn a_package_serves_once_installed_and_keeps_its_data_until_purged() {
     host.shell(START_INSTANCE).expect("the instance starts");
     host.shell(START_SYNC).expect("the sync starts");
     let before = [INSTANCE, SYNC].map(|it| host.property_of(it, "MainPID"));
+
+    assert_upgrade_from_an_older_protocol_restarts_no_node(&host);
 
     // Reinstalling the package acts as an upgrade.
     host.install_package(&made);

@@ -212,6 +212,33 @@ fn an_upgrade_stops_no_ready_pod_while_another_is_down() {
     }
 }
 
+#[test]
+fn an_upgrade_from_an_older_protocol_replaces_all_pods_together() {
+    let mut older = Release::render(&json!({}));
+    for object in &mut older.0 {
+        object["metadata"]["labels"]["app.kubernetes.io/version"] = json!("0.14.0");
+    }
+
+    let refused = upgrade(&older, "+++", "image.tag=next");
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && error.contains("updateStrategy=OnDelete"), "{error}");
+    let (_, selector) = error.split_once("kubectl -n registry delete pod -l ").expect(&error);
+    for label in selector.split('`').next().unwrap().split(',') {
+        let (key, value) = label.split_once('=').unwrap();
+        assert_eq!(older.pod()["metadata"]["labels"][key], value);
+    }
+    assert!(upgrade(&older, "---", "image.tag=next").status.success());
+
+    assert!(upgrade(&older, "+++", "image.tag=next,updateStrategy=OnDelete").status.success());
+    let installed =
+        Release::render(&json!({ "image": { "tag": "next" }, "updateStrategy": "OnDelete" }));
+    assert_eq!(installed.get("StatefulSet")["spec"]["updateStrategy"]["type"], "OnDelete");
+
+    // The last step restarts no pod.
+    assert!(upgrade(&installed, "+++", "image.tag=next").status.success());
+    assert_eq!(Release::render(&json!({ "image": { "tag": "next" } })).pod(), installed.pod());
+}
+
 /// Renders the chart with these flags, as if the API server had the `objects`, which are keyed by
 /// their kind. Returns the value of `[access] open`, and whether there is a first password.
 fn access(objects: &Value, flags: &str) -> Result<(String, bool), String> {
