@@ -156,6 +156,10 @@ impl Claims {
         self.0.retain(|claim| {
             let holder = claim.publisher.holder;
             if claim.awaits_client() {
+                // A tombstone with a later date has refused the returning client, whose session retries above it.
+                if is_forbidden && publisher.holder.connect_id.is_virtual() && claim.is_active() {
+                    return claim.publisher.precedence != precedence;
+                }
                 // A session that repeats its claim does not show that the client has returned.
                 return is_repeat && claim.publisher.precedence.version > precedence.version;
             }

@@ -319,18 +319,14 @@ impl DeregisteredClaim {
         if !self.is_pending(&writer.state.datums) {
             return;
         }
-        let removal = Removal {
-            holder: self.holder,
+        let (precedence, cause) = match self.replaced_by {
+            // No tombstone may hide the replacement, or a later connection of its client.
+            Some(_) => (Precedence::UNCLAIMED, Cause::GraceExpired),
             // A node that was only cut off sends the claim again when it rejoins, unchanged if its connection has closed.
-            precedence: self.precedence.lowest_superseding(),
-            may_return: false,
-            successor: None,
+            None => (self.precedence.lowest_superseding(), Cause::Deregistered),
         };
-        // The end of a grace period leaves no tombstone that could hide the replacement.
-        let cause = match self.replaced_by {
-            Some(_) => Cause::GraceExpired,
-            None => Cause::Deregistered,
-        };
+        let removal =
+            Removal { holder: self.holder, precedence, may_return: false, successor: None };
         writer.remove(now, self.service, self.id, &removal, cause);
     }
 }

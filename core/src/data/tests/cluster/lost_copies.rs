@@ -5,6 +5,8 @@
 
 use rollcall_cluster::exchange::Denial;
 use rollcall_cluster::resync::departure_of;
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::model::publisher::Precedence;
 
 use super::*;
@@ -249,4 +251,85 @@ fn a_removed_owner_without_a_successor_keeps_its_lists_until_another_has_taken_o
     nodes.commit(&[A], |row| *row = SlotRow { epoch: row.epoch.next(), ..SlotRow::owned_by(C) });
     nodes.deliver();
     assert!(nodes.stored(A).is_empty());
+}
+
+/// The instance of a gRPC client that connects and registers when its node's clock shows this time.
+fn grpc_instance(session: NodeId, wall_ms: u64) -> Publisher {
+    let mut instance = published(session, "p", 1);
+    let (slot, generation) = (ConnectId::FIRST_VIRTUAL_SLOT, ConnectId::GRPC_GENERATION_BIT);
+    instance.holder.connect_id = ConnectId { core: CoreId(0), slot, generation };
+    instance.precedence = Precedence::unversioned_at(wall_ms);
+    Publisher { registered: Registered(wall_ms), ..instance }
+}
+
+fn register(nodes: &mut TestDataNodes, instance: &Publisher) {
+    let publisher = Arc::new(instance.clone());
+    let put = ToData::Put { data_info_id: id("s"), publisher, token: Token(1) };
+    nodes.send(instance.holder.node, B, PeerPayload::ToData(put));
+    nodes.deliver();
+}
+
+fn listed(nodes: &TestDataNodes) -> Option<&Publisher> {
+    Some(nodes.data(B).datum(&id("s"))?.find(&RegisterId::new("p"))?)
+}
+
+#[test]
+fn an_adopted_instance_that_is_replaced_leaves_no_tombstone_for_a_later_connection() {
+    let mut nodes = without_data();
+    let visible = list(NEWEST, &[grpc_instance(C, 90_000)]);
+    nodes.send(B, B, PeerPayload::Resync(Resync { visible, ..Resync::default() }));
+    nodes.resync(C, Vec::new());
+    nodes.deliver();
+    assert_eq!(listed(&nodes).map(|it| it.holder), Some(Holder::UNKNOWN));
+
+    // Both clocks are behind the one that has dated the adopted instance.
+    for instance in [grpc_instance(C, 20_000), grpc_instance(B, 30_000)] {
+        register(&mut nodes, &instance);
+
+        assert_eq!(listed(&nodes), Some(&instance));
+    }
+}
+
+/// `B` awaits the client of this instance, and has the tombstone of a connection with a later date.
+fn awaiting_beside_tombstone(instance: &Publisher) -> TestDataNodes {
+    let mut nodes = TestDataNodes::new();
+    let mut data = Data::new(Seed(1), DatumVersion::UNKNOWN, Journal::off());
+    let publishers = vec![Arc::new(Publisher { holder: Holder::RESTORED, ..instance.clone() })];
+    let version = DatumVersion::new(8);
+    let service = ReplayedService { data_info_id: id("s"), version, publishers };
+    data.recover(Instant(1), limits::GRACE, vec![service]);
+    *nodes.data_mut(B) = data;
+    nodes.row = SlotRow { is_clean_takeover: false, is_complete: false, ..SlotRow::owned_by(B) };
+    nodes.incarnations.retain(|(node, _)| *node != A);
+    nodes.join(B, INCARNATION);
+    nodes.send(B, B, PeerPayload::Resync(removing(Precedence::unversioned_at(90_000))));
+    nodes.resync(C, Vec::new());
+    nodes.deliver();
+    assert!(listed(&nodes).is_some_and(Publisher::awaits_client));
+    nodes
+}
+
+#[test]
+fn an_awaited_instance_stays_listed_while_a_tombstone_refuses_its_returning_client() {
+    let mut nodes = awaiting_beside_tombstone(&grpc_instance(C, 20_000));
+    let mut returned = grpc_instance(C, 30_000);
+
+    register(&mut nodes, &returned);
+    assert!(listed(&nodes).is_some_and(Publisher::awaits_client));
+
+    // The session repeats a refused registration with a stamp above the tombstone's.
+    returned.precedence.stamp = Precedence::unversioned_at(90_000).stamp + 1;
+    register(&mut nodes, &returned);
+    assert_eq!(listed(&nodes), Some(&returned));
+    assert_eq!(nodes.data(B).awaited_count(), 0);
+}
+
+#[test]
+fn an_awaited_instance_ends_if_a_tombstone_refuses_that_very_registration() {
+    let half_open = grpc_instance(C, 20_000);
+    let mut nodes = awaiting_beside_tombstone(&half_open);
+
+    register(&mut nodes, &half_open);
+
+    assert_eq!(listed(&nodes), None);
 }
