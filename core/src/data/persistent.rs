@@ -47,11 +47,6 @@ impl PersistentInstances {
         instances.map(|(id, known)| (id, &**known))
     }
 
-    /// Whether a copy of a service has all its registered instances.
-    pub(super) fn are_all_in(&self, service: &DataInfoId, copy: Option<&Datum>) -> bool {
-        self.of(service).all(|(id, _)| copy.is_some_and(|it| it.find(id).is_some()))
-    }
-
     fn get(&self, service: &DataInfoId, id: &RegisterId) -> Option<&RegisteredInstance> {
         Some(&self.services.get(&ring_key(service))?.get(id)?.registered)
     }
@@ -176,6 +171,11 @@ impl Data {
     pub(crate) fn probed_health(&self, key: &InstanceKey) -> Option<bool> {
         let instances = self.state.persistent.services.get(&ring_key(&key.service))?;
         instances.get(&key.register_id)?.probed_health
+    }
+
+    /// Whether a copy of a service has all the instances that this node knows to be registered.
+    pub(crate) fn has_all_persistent_in(&self, service: &DataInfoId, copy: &Publishers) -> bool {
+        self.state.persistent.of(service).all(|(id, _)| copy.find(id).is_some())
     }
 
     /// What a degraded list needs besides the last known list: the instances that are missing

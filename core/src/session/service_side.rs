@@ -334,7 +334,7 @@ impl ServiceHandler<'_> {
             Some(PeerInput::Copy(list)) if self.side.pinned.is_active() => {
                 self.side.pinned.on_copy(*list)
             }
-            Some(PeerInput::Copy(list)) => self.on_copy(*list),
+            Some(PeerInput::Copy(list)) => self.side.copy_reads.arrived.push(*list),
             None => {}
         }
     }

@@ -48,10 +48,6 @@ pub(super) fn usable_copy(
     if is_empty && !has_all_confirmed {
         return None;
     }
-    // The write of a persistent instance succeeds without its owner.
-    if !state.persistent.are_all_in(&service, datum) {
-        return None;
-    }
     let is_recovering =
         state.retention.recovery.is_withholding() || now < cluster.owners_withhold_until;
     if is_recovering && (is_empty || datum.is_some_and(|it| it.awaited_count > 0)) {

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use rollcall_cluster::exchange::{ToData, Token};
+use rollcall_cluster::resync::VisibleList;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::model::publisher::{self, Publishers};
@@ -26,7 +27,9 @@ use crate::limits;
 pub(super) struct CopyReads {
     /// Those that wait for the shard, until the end of the turn.
     pub(super) queued: Vec<Lookup>,
-    /// Those that wait for an owner, oldest first.
+    /// The copies that replicas have sent. They also wait for the shard, until the end of the turn.
+    pub(super) arrived: Vec<VisibleList>,
+    /// The lookups that wait for an owner, oldest first.
     checks: BTreeMap<Token, CopyCheck>,
     last_token: u64,
 }
@@ -44,7 +47,7 @@ struct CopyCheck {
 impl CopyReads {
     #[inline]
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        if !self.queued.is_empty() {
+        if !self.queued.is_empty() || !self.arrived.is_empty() {
             return Some(Instant::default());
         }
         self.checks.first_key_value().map(|(_, it)| it.until)
@@ -60,8 +63,11 @@ impl CopyReads {
 }
 
 impl ServiceHandler<'_> {
-    /// Has the copies of the queued lookups checked, and gives up the checks that are late.
+    /// Takes the copies of replicas, has those of the queued lookups checked, and gives up the checks that are late.
     pub(in crate::session) fn serve_copy_reads(&mut self, shard: &Data) {
+        for list in std::mem::take(&mut self.side.copy_reads.arrived) {
+            self.on_copy(list, shard);
+        }
         let now = self.now.monotonic;
         while let Some(oldest) = self.side.copy_reads.checks.first_entry()
             && oldest.get().until <= now

@@ -19,6 +19,7 @@ use rollcall_protocol::model::version::DatumVersion;
 use super::ServiceHandler;
 use super::interests::WaitingRead;
 use super::list_source::{ListSource, QueryStage};
+use crate::data::Data;
 use crate::limits;
 use crate::query::topic::TopicKey;
 use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, ListLookup, ToSocket};
@@ -203,17 +204,21 @@ impl ServiceHandler<'_> {
     }
 
     /// Takes a replica's copy as the view, unless a list has arrived meanwhile. Degraded mode takes any newer copy.
-    pub(super) fn on_copy(&mut self, list: VisibleList) {
+    pub(super) fn on_copy(&mut self, list: VisibleList, shard: &Data) {
         let VisibleList { data_info_id: service, version, publishers } = list;
         let side = &mut *self.side;
         if !side.interests.is_watched(&service) {
             return;
         }
+        let copy = publishers.iter().cloned().collect();
         // As the view, it would be pushed without the changes that this node has confirmed.
         if side.degraded.slots.contains(&service) {
-            return side.degraded.on_copy(&service, version, &publishers.into_iter().collect());
+            return side.degraded.on_copy(&service, version, &copy);
         }
-        if side.interests.version(&service).is_some() {
+        // The write of a persistent instance succeeds without its owner, and only a degraded list adds the instance.
+        if side.interests.version(&service).is_some()
+            || !shard.has_all_persistent_in(&service, &copy)
+        {
             return;
         }
         // The copy may be ahead of the next owner, which must learn its version in order to exceed it.

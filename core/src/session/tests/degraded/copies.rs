@@ -35,7 +35,7 @@ fn barrier(fallback: Option<Fallback>) -> Event {
     Event::Barrier(Barrier { number: 1, service: service("s"), kind })
 }
 
-fn read(cluster: &mut TestCluster, node: NodeId, fallback: Option<Fallback>) {
+pub(super) fn read(cluster: &mut TestCluster, node: NodeId, fallback: Option<Fallback>) {
     cluster.send(node, barrier(fallback));
 }
 

@@ -7,13 +7,16 @@ use rollcall_protocol::model::probe::ProbeResult::{Passed, Refused};
 use rollcall_protocol::nacos::{Instance, NacosService, PersistentInstance};
 
 use super::cluster::{A, B, C, TestCluster, replicated};
+use super::copies::read;
 use crate::limits;
 use crate::persistent::Author;
+use crate::session::core_message::Fallback;
 use crate::session::tests::node::service;
 
 const PROBED: &str = "10.0.0.7:80?nacos.ephemeral=false";
 /// It keeps the list above the protect threshold, so that subscribers get only healthy instances.
 const NAMED: &str = "host:80?nacos.ephemeral=false";
+const UNLISTED: &str = "unlisted:80?nacos.ephemeral=false";
 const ALL: [NodeId; 3] = [A, B, C];
 
 fn stored(text: &str) -> PersistentInstance {
@@ -155,4 +158,38 @@ fn an_isolated_node_probes_only_for_its_own_clients() {
     assert_eq!(cluster.list(local), [PROBED, NAMED]);
     assert!(cluster.history(remote).iter().all(|(_, list)| list.len() == 2));
     assert_eq!(cluster.probe(Passed), [A]);
+}
+
+/// `B` has a provider, and falls silent before it lists the instance that `informed` have applied. `C` is the replica.
+fn with_unlisted_instance(informed: &[NodeId]) -> TestCluster {
+    let mut cluster = with_instances(replicated(B, C));
+    let provider = cluster.open(B);
+    cluster.publish(provider, "remote", 1);
+    cluster.cut(B);
+    store(&mut cluster, informed, UNLISTED, 1);
+    cluster
+}
+
+#[test]
+fn an_isolated_node_takes_a_copy_that_lacks_an_instance_and_adds_the_instance() {
+    let mut cluster = with_unlisted_instance(&[A, C]);
+    cluster.set_unreachable(A, &[B]);
+
+    let subscriber = cluster.subscribe(A);
+    cluster.advance(limits::WITHHELD_AFTER_POWER_LOSS);
+
+    assert_eq!(cluster.history(subscriber).len(), 1);
+    assert_eq!(cluster.list(subscriber), [PROBED, NAMED, "remote", UNLISTED]);
+}
+
+#[test]
+fn a_read_gets_no_copy_that_lacks_an_instance_which_its_node_has_applied() {
+    for informed in [&[A, C][..], &[A]] {
+        let mut cluster = with_unlisted_instance(informed);
+        let reader = cluster.subscribe(A);
+
+        read(&mut cluster, A, Some(Fallback::AnyCopy));
+
+        assert!(cluster.history(reader).is_empty(), "{informed:?}");
+    }
 }
