@@ -25,6 +25,7 @@ mod event;
 mod history;
 mod interests;
 pub mod journal;
+mod leases;
 mod marks;
 mod memory;
 mod outbox;
@@ -61,7 +62,6 @@ use rollcall_protocol::support::budget::{MemoryBudget, RemovalAllowance};
 use rollcall_protocol::support::tables::Seed;
 
 use capacity::ShardCapacity;
-pub(crate) use claims::is_overdue_lease;
 use datum::Datum;
 use deregistered::RecentDeregistrations;
 pub use event::Event;
@@ -128,6 +128,7 @@ impl Data {
     pub fn with_limits(mut self, list_bytes_max: usize, memory: Arc<MemoryBudget>) -> Self {
         self.state.tombstones.set_allowance(RemovalAllowance::new(&memory));
         self.state.empty_datums = EmptyDatums::new(&memory);
+        self.state.leases.set_budget(&memory);
         self.state.capacity = ShardCapacity::new(list_bytes_max, memory);
         self
     }
@@ -160,9 +161,10 @@ impl Data {
         self.state.retention.set_session_grace(grace);
     }
 
-    /// Sets whether an obstacle postpones the ends of grace periods.
+    /// Sets whether an obstacle postpones the ends of grace periods and leases.
     pub(crate) fn set_obstacle(&mut self, now: Instant, is_ongoing: bool) {
         self.state.retention.obstacles.set_ongoing(now, is_ongoing);
+        self.state.leases.conditions.obstacles.set_ongoing(now, is_ongoing);
     }
 
     /// Sets the session nodes that were lost without closing their connections.
@@ -219,7 +221,8 @@ impl Data {
         self.state.retention.enter_cluster(now.monotonic, &table);
         self.state.journal.enter_cluster();
         let cluster = Box::new(ShardCluster::new(identity, table, self.state.capacity.memory()));
-        Replicator::new(&mut self.state, self.cluster.insert(cluster)).apply_table(now, None, out);
+        Replicator::new(now, &mut self.state, self.cluster.insert(cluster))
+            .apply_table(now, None, out);
     }
 
     /// Takes a new incarnation after this running node was declared dead. The next table removes
@@ -299,7 +302,7 @@ impl Machine for Data {
         let state = &mut self.state;
         match &mut self.cluster {
             Some(cluster) => {
-                Replicator::new(state, cluster).on_event(now, event, out);
+                Replicator::new(now, state, cluster).on_event(now, event, out);
                 state.history.release(|it| cluster.has_taken_effect(it));
             }
             None if self.frozen_at.is_some() && saved::changes_lists(&event) => {}
@@ -320,6 +323,7 @@ impl Machine for Data {
             state.empty_datums.next_timeout(),
             state.retention.restart_timeout(),
             state.protection.next_timeout(),
+            state.leases.next_timeout(),
             state.journal.next_timeout(),
             state.tombstones.next_timeout(),
             state.versions.next_renewal(),
@@ -334,7 +338,7 @@ impl Machine for Data {
         }
         match &mut self.cluster {
             Some(cluster) => {
-                Replicator::new(state, cluster).on_timeout(now, out);
+                Replicator::new(now, state, cluster).on_timeout(now, out);
                 state.history.release(|it| cluster.has_taken_effect(it));
             }
             None => ShardWriter::new(state, &mut Standalone).on_timeout(now, out),

@@ -14,6 +14,7 @@
 //! [`Engine::set_time`], any number of inputs, [`Engine::settle`], [`Engine::handle_due`], then
 //! drain [`Engine::output`].
 
+mod lease_queries;
 mod observer;
 mod output;
 mod persistent;
@@ -32,6 +33,7 @@ use crate::data::{self, Data};
 use crate::limits;
 use crate::session::{self, Session};
 
+pub use lease_queries::answer_with_leases;
 pub use observer::{NoObserver, Observer};
 pub use output::{ClientEffect, FederationEffect, Output};
 pub use persistent::PersistentHandler;
@@ -186,6 +188,7 @@ impl<O: Observer> Engine<O> {
             self.observer.on_session_event(self.now, &mut self.session, &event);
             self.session.handle(self.now, event, &mut self.session_effects);
         }
+        self.session.serve_lease_calls(self.now, &self.data, &mut self.session_effects);
     }
 
     /// Whether a request of this connection for this service may be queued. If not, the connection
@@ -298,8 +301,15 @@ impl<O: Observer> Engine<O> {
         }
         self.settle();
         self.session.set_unreachable(self.now, nodes, &mut self.session_effects);
+        self.data.set_unreachable(self.now.monotonic, nodes);
         self.persistent().on_cluster_changed();
         self.settle();
+    }
+
+    /// Sets whether this node is isolated while other session nodes may be up.
+    pub fn set_cut_off(&mut self, is_cut_off: bool) {
+        self.session.set_cut_off(is_cut_off);
+        self.data.set_cut_off(self.now.monotonic, is_cut_off);
     }
 
     /// Takes the signs of overload of all nodes. Grace periods last longer while clients may be unable to register.
@@ -446,6 +456,7 @@ fn route_session_effect(
         }
         Effect::Cause(hint) => return Some(data::Event::Cause(hint)),
         Effect::Expel(clients) => return Some(data::Event::Expel(clients)),
+        Effect::BlockLeases(clients) => return Some(data::Event::BlockLeases(clients)),
         Effect::Revoke(change) => return Some(data::Event::Revoke(change)),
         Effect::HoldGraces(is_on) => return Some(data::Event::PauseGraces(is_on)),
         Effect::Renew(data_info_id) => return Some(data::Event::Renew(data_info_id)),

@@ -12,7 +12,7 @@
 //!
 //! - A node refuses registrations or connections, or is 2 s behind with admitting connections or reading its
 //!   sockets.
-//! - HTTP requests or forwarded renewals wait 1 s or more.
+//! - HTTP requests wait 1 s or more, or an owner takes that long to answer a heartbeat.
 //! - A session node with broken links is still a member.
 //!
 //! These protect only the providers that one core times:
@@ -22,11 +22,10 @@
 //!   Python instance with time left.
 //! - A node is starved of CPU, and one of the core's data links has been silent for 2 s, so renewals may wait for a
 //!   slow failover.
-//! - The core's node is cut off. When the partition heals, its overdue leases get no retry time, because the other
-//!   nodes have decided on them. If the cluster has removed the node, those leases count as moved, and stay in its
-//!   lists until the owners' lists replace them.
+//! - The core's node is cut off, or cannot reach the first replica of a lease. Its leases then get a grace period
+//!   after that ends, and no cap applies.
 //!
-//! A planned move of a slot or a lease is no obstacle.
+//! A planned move of a slot is no obstacle.
 
 use std::collections::{BTreeMap, BTreeSet};
 

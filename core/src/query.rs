@@ -37,8 +37,8 @@ use topic::TopicKey;
 pub enum Query {
     /// Totals of connections, registrations and datums. Returns [`QueryResult::Counts`].
     Counts,
-    /// The publishers of this node's clients, from their home core. Returns
-    /// [`QueryResult::Publishers`].
+    /// The publishers of this node's clients, from their home core. Of the leases, it has only those that no owner has yet,
+    /// because this node was isolated. Returns [`QueryResult::Publishers`].
     Publishers {
         /// The rows to return.
         #[serde(rename = "of")]
@@ -68,7 +68,7 @@ pub enum Query {
         /// The start of the page.
         after: PageCursor,
     },
-    /// The services with a publisher or subscriber on this node. Only the home core reports a
+    /// The services with a publisher, a subscriber or a served lease on this node. Only the home core reports a
     /// service, so no id appears twice. Returns [`QueryResult::DataInfoIds`].
     DataInfoIds {
         /// The start of the page.
@@ -153,6 +153,10 @@ pub enum Query {
     Centers,
     /// The services that have appeared or left since a position. Returns [`QueryResult::NameChanges`].
     NameChanges(Option<u64>),
+    /// The listed leases in the slots that this core serves. Returns [`QueryResult::Publishers`].
+    Leases(Selection, PageCursor),
+    /// Like [`Query::ConnectionAccess`], for each of those leases.
+    LeaseAccess(Arc<KeyPlan>, PageCursor),
 }
 
 /// A one-time operator command for the cores of this node. It is not stored.
@@ -292,7 +296,7 @@ impl<T> ResultPage<T> {
 pub enum QueryResult {
     /// For [`Query::Counts`].
     Counts(CoreCounts),
-    /// For [`Query::Publishers`] and [`Query::StoredPublishers`].
+    /// For [`Query::Publishers`], [`Query::StoredPublishers`] and [`Query::Leases`].
     Publishers(ResultPage<SharedPublisher>),
     /// For [`Query::Subscribers`].
     Subscribers(ResultPage<SubscriberRow>),
@@ -325,7 +329,7 @@ pub enum QueryResult {
     LackingSlots(Option<Vec<Slot>>),
     /// For [`Query::Totals`]. `None` while the core updates its counters, which each query advances.
     Totals(Option<totals::RegistryTotals>),
-    /// For [`Query::ConnectionAccess`] and [`Query::PollAccess`].
+    /// For [`Query::ConnectionAccess`], [`Query::PollAccess`] and [`Query::LeaseAccess`].
     Access(ResultPage<ClientAccess>),
     /// For [`Query::Listens`].
     Listens(ListenSlice),
@@ -362,7 +366,7 @@ pub struct ListedPublishers {
 pub struct CoreCounts {
     /// Open client connections, counted by the socket's core.
     pub connections: u64,
-    /// Publishers of this node's clients, counted by the home core.
+    /// Publishers of this node's clients, and the leases and persistent instances that it serves, counted by the home core.
     pub publishers: u64,
     /// Subscribers, counted by the socket's core.
     pub subscribers: u64,

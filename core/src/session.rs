@@ -85,6 +85,7 @@ impl Session {
                 options,
                 meta: MetaState::default(),
                 is_isolated: false,
+                is_cut_off: false,
                 stats: Stats::default(),
             },
         }
@@ -145,8 +146,8 @@ impl Session {
 
     /// Sets the nodes that this isolated node cannot reach, and with them the degraded slots.
     pub(crate) fn set_unreachable(&mut self, now: Now, nodes: &[NodeId], out: &mut Vec<Effect>) {
-        self.services(now, out).set_unreachable(nodes);
         self.context.is_isolated = !nodes.is_empty();
+        self.services(now, out).set_unreachable(nodes);
         self.send_hold_graces(out);
     }
 
@@ -171,15 +172,30 @@ impl Session {
         }
     }
 
-    /// Serves the queries that missed the cache, and the searches for leases, from the copies in this core's shard.
+    /// Serves the queries that missed the cache from the copies in this core's shard.
     #[inline]
     pub(crate) fn serve_copy_reads(&mut self, now: Now, shard: &Data, out: &mut Vec<Effect>) {
         if self.service_side.has_copy_reads() {
             self.services(now, out).serve_copy_reads(shard);
         }
-        if self.service_side.has_listings() {
-            self.services(now, out).serve_listings(shard);
+    }
+
+    /// Passes on the calls about leases that have arrived. Their tickets include the dates in this core's shard.
+    #[inline]
+    pub(crate) fn serve_lease_calls(&mut self, now: Now, shard: &Data, out: &mut Vec<Effect>) {
+        if self.service_side.has_lease_arrivals() {
+            self.services(now, out).serve_lease_calls(shard);
         }
+    }
+
+    /// Whether an owner has answered a heartbeat late since the last call.
+    pub(crate) fn take_lease_lag(&mut self) -> bool {
+        self.service_side.take_lease_lag()
+    }
+
+    /// Sets whether this node is isolated while other session nodes may be up.
+    pub(crate) fn set_cut_off(&mut self, is_cut_off: bool) {
+        self.context.is_cut_off = is_cut_off;
     }
 
     /// The core of this node that holds the state of a service.
@@ -288,6 +304,10 @@ impl Session {
         connections.answer(query, transport_info).or_else(|| services.answer(query))
     }
 
+    pub(crate) fn service_queries(&self) -> service_side::queries::ServiceQueries<'_> {
+        self.service_side.queries()
+    }
+
     /// Refreshes the gauges, and returns them with the counters.
     pub fn refresh_stats(&mut self) -> &Stats {
         let is_first_core = self.context.is_local(CoreId(0));
@@ -332,10 +352,6 @@ impl Session {
                     Ok(message) => self.forward(now, message, out),
                     Err(response) => out.push(Effect::respond(origin, response)),
                 };
-            }
-            ClientRequest::CheckLease(info, boxes) => {
-                let check = side.on_lease_check(now, context, connection, origin, info, boxes);
-                return check.map_or((), |check| self.forward(now, check, out));
             }
             ClientRequest::Batch(info, batch) => {
                 return match side.on_batch(now, context, connection, origin, info, *batch) {
@@ -448,7 +464,7 @@ impl Session {
             BarrierKind::Read(_) if side.is_push_stopped() => {
                 out.push(Effect::BarrierPassed(barrier.number, BarrierResult::PushesStopped));
             }
-            BarrierKind::Read(_) | BarrierKind::Write | BarrierKind::Listing(_) => {}
+            BarrierKind::Read(_) | BarrierKind::Write | BarrierKind::Lease(_) => {}
         }
         self.send_to_home(now, home, ToHome::Barrier(barrier), out);
     }
@@ -568,9 +584,6 @@ impl Machine for Session {
             }
             Event::Sent { connect_id, request_id } => {
                 side.on_sent(now, connect_id, request_id, stats)
-            }
-            Event::Cause(id, hint) => {
-                self.send_to_home(now, self.home(&id), ToHome::Cause(id, hint), out);
             }
             Event::Barrier(barrier) => self.on_barrier(now, barrier, out),
             Event::Writable(connect_id) => side.on_writable(connect_id),

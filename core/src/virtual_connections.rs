@@ -40,7 +40,7 @@ use rollcall_protocol::model::names::{ConnectId, CoreId, Interner, Name};
 use rollcall_protocol::nacos::Visibility;
 use rollcall_protocol::nacos::sdk::Sdk;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
-use rollcall_protocol::support::budget::{MemoryBudget, RemovalAllowance};
+use rollcall_protocol::support::budget::MemoryBudget;
 use rollcall_protocol::support::tables::{Seed, SeededMap};
 
 use crate::access::Guard;
@@ -53,9 +53,9 @@ use crate::session::core_message::Barrier;
 
 pub use connection::ClientKind;
 use connection::{Connections, QueuedEvent};
-pub use effect::{CallResult, ConnectionChange, LeaseRoute, ListUpdate, Reply, TableEffect};
-use leases::LeaseState;
+pub use effect::{CallResult, ConnectionChange, ListUpdate, Reply, TableEffect};
 use lists::ListCalls;
+pub use liveness::ClusterView;
 use liveness::NodeCondition;
 use queries::PendingLookup;
 use requests::Pending;
@@ -72,6 +72,8 @@ pub trait TableHost {
     /// Without an address, only the limit of the node applies. A client that `holds_file` keeps
     /// an HTTP connection or a UDP socket open.
     fn admit(&self, address: Option<IpAddr>, holds_file: bool) -> Result<Self::Permit, String>;
+    /// Whether the client of a call still waits for its response.
+    fn is_waiting(&self, call: &Self::Call) -> bool;
     /// Whether a connection can take another response that has a list.
     fn has_room_for_response(&self, connection: ConnectId) -> bool;
     /// Whether it can take another push. If not, [`VirtualConnections::on_writable`] must follow.
@@ -95,7 +97,7 @@ pub struct TableOptions {
     pub memory: Arc<MemoryBudget>,
 }
 
-/// The virtual connections of one core, with their calls and leases.
+/// The virtual connections of one core, with their calls.
 pub struct VirtualConnections<H: TableHost> {
     /// The driver's side of the connections.
     pub host: H,
@@ -113,7 +115,9 @@ pub struct VirtualConnections<H: TableHost> {
     lists: ListCalls<H::Call>,
     list_clock: ListClock,
     lookups: SeededMap<u32, PendingLookup<H::Call>>,
-    leases: LeaseState<H::Call>,
+    /// The requests about leases that are in progress.
+    lease_calls: usize,
+    cluster: ClusterView,
     condition: NodeCondition,
     swept_at: Instant,
     effects: VecDeque<TableEffect<H::Call>>,
@@ -134,7 +138,8 @@ impl<H: TableHost> VirtualConnections<H> {
             lists: ListCalls::new(options.seed),
             list_clock: ListClock::new(now),
             lookups: options.seed.map(),
-            leases: LeaseState::new(now, RemovalAllowance::new(&options.memory)),
+            lease_calls: 0,
+            cluster: ClusterView::default(),
             condition: NodeCondition::default(),
             swept_at: Instant::default(),
             effects: VecDeque::new(),
@@ -166,21 +171,11 @@ impl<H: TableHost> VirtualConnections<H> {
         peer: SocketAddr,
         local: SocketAddr,
     ) -> Result<ConnectId, Refusal> {
-        let is_internal = matches!(kind, ClientKind::Cache);
-        self.open_counted(kind, (peer, local), (!is_internal).then_some(peer.ip()))
-    }
-
-    /// Opens a connection that counts toward the limits of `address`, if there is one.
-    fn open_counted(
-        &mut self,
-        kind: ClientKind,
-        (peer, local): (SocketAddr, SocketAddr),
-        address: Option<IpAddr>,
-    ) -> Result<ConnectId, Refusal> {
+        let address = (kind != ClientKind::Cache).then_some(peer.ip());
         let holds_file = match kind {
             ClientKind::Grpc | ClientKind::Watch => true,
             ClientKind::Poller => peer.port() != 0,
-            ClientKind::Cache | ClientKind::Lease(_) => false,
+            ClientKind::Cache => false,
         };
         let permit = self.host.admit(address, holds_file);
         let permit = permit.map_err(|reason| Refusal::new(RefusalKind::Busy, reason))?;
@@ -261,13 +256,10 @@ impl<H: TableHost> VirtualConnections<H> {
             }
             ended_by => ended_by,
         };
-        let (calls, kind) = (std::mem::take(&mut connection.calls), connection.kind.clone());
+        let calls = std::mem::take(&mut connection.calls);
         self.connections.queue(id, QueuedEvent::Closed(ended_by));
         for (_, number) in calls {
             self.fail_list_call(number, requests::closed());
-        }
-        if let ClientKind::Lease(client) = kind {
-            self.on_lease_connection_closed(id, *client);
         }
     }
 
@@ -287,14 +279,13 @@ impl<H: TableHost> VirtualConnections<H> {
 
     /// When [`Self::handle_timeout`] is due.
     pub fn next_timeout(&self) -> Option<Instant> {
-        let timeouts = [self.sweeps_at(), self.lists.next_timeout(), self.leases.due_at];
+        let timeouts = [self.sweeps_at(), self.lists.next_timeout()];
         earliest(timeouts)
     }
 
     /// Handles what is due. After a stall, [`Self::on_stall`] must come first.
     pub fn handle_timeout(&mut self) {
         let now = self.now.monotonic;
-        self.handle_lease_timeouts();
         self.handle_list_timeouts();
         if self.sweeps_at().is_some_and(|at| at <= now) {
             self.swept_at = now;
@@ -320,12 +311,10 @@ impl<H: TableHost> VirtualConnections<H> {
         self.connections.len()
     }
 
-    /// An estimate of the memory of the connections, their grants and the leases.
+    /// An estimate of the memory of the connections and their grants.
     pub fn memory_bytes(&self) -> usize {
         let grants: usize = self.connections.iter().map(|it| it.grants.memory_bytes()).sum();
-        self.connections.len() * memory::VIRTUAL_CONNECTION_BYTES
-            + grants
-            + self.leases.memory_bytes()
+        self.connections.len() * memory::VIRTUAL_CONNECTION_BYTES + grants
     }
 
     pub fn connection_ids(&self) -> impl Iterator<Item = ConnectId> {

@@ -29,7 +29,6 @@ use std::time::Duration;
 use rollcall_protocol::machine::{Instant, Now, earliest};
 
 use crate::engine::{ClientEffect, Output};
-use crate::leases::LeaseEvent;
 use crate::session::core_message::CoreMessage;
 use crate::{data, limits, session};
 use admission::AdmissionDriver;
@@ -94,8 +93,6 @@ pub struct WorkerMachine<R> {
     departures: Departures,
     queries: QueryQueue,
     missed_revocations: MissedRevocations,
-    /// The lease events of one read of the channels. Kept for its capacity.
-    lease_events: Vec<LeaseEvent>,
     congestion: Congestion,
     /// Requests wait for admission, and the last turn may have finished others. Only the start of a turn
     /// notices that room.
@@ -121,7 +118,6 @@ impl<R> WorkerMachine<R> {
             departures: Departures::default(),
             queries: QueryQueue::default(),
             missed_revocations: MissedRevocations::default(),
-            lease_events: Vec::new(),
             congestion: Congestion::new(options.cores),
             may_admit_more: false,
             has_forwarded_request: false,
@@ -142,7 +138,7 @@ impl<R> WorkerMachine<R> {
     pub fn start(&mut self, host: &mut impl WorkerHost, now: Now) {
         host.engine_mut().set_time(now);
         host.engine_mut().data_mut().serve(now.monotonic);
-        self.peers.update_homes(host);
+        self.peers.update_view(host);
         settings::load(host);
         if !self.is_cluster_node {
             host.engine_mut().persistent().serve_standalone();
@@ -163,7 +159,11 @@ impl<R> WorkerMachine<R> {
         if let Some(length) = turn.stall {
             // A stall of the core does not count against its clients' timers.
             host.perform(WorkerEffect::Stalled(length));
-            host.update_table(|table, _| table.on_stall(length));
+            host.update_table(|table, engine| {
+                table.on_stall(length);
+                let now = engine.now().monotonic;
+                engine.data_mut().on_stall(now);
+            });
         }
         let mut worked = match turn.kind {
             TurnKind::Normal | TurnKind::SharedCpu => self.read_all(host),
@@ -220,7 +220,10 @@ impl<R> WorkerMachine<R> {
             ToCore::MoveClients(request) => self.departures.move_clients(host, &request),
             ToCore::Evacuate(round) => self.departures.evacuate(host, round),
             ToCore::Unreachable(nodes) => self.peers.set_unreachable(host, nodes),
-            ToCore::CutOff(is_cut_off) => table::update(host, |it| it.set_cut_off(is_cut_off)),
+            ToCore::CutOff(is_cut_off) => {
+                table::update(host, |it| it.set_cut_off(is_cut_off));
+                host.engine_mut().set_cut_off(is_cut_off);
+            }
             ToCore::ClockCorrection(ms) => table::update(host, |it| it.set_clock_correction(ms)),
             ToCore::Behind(is_behind) => host.update_listeners(|it| it.set_behind(is_behind)),
             ToCore::Load(load) => self.admission.on_cluster_load(host, load),
@@ -364,20 +367,12 @@ impl<R> WorkerMachine<R> {
                     self.peers.on_forwarded(engine, node, message);
                 }
                 ChannelInput::Sibling(_, SiblingMessage::LinkedFrom(sender)) => {
-                    self.lease_events.push(LeaseEvent::Linked(sender.node));
                     engine.on_linked_from(sender);
-                }
-                ChannelInput::Sibling(_, SiblingMessage::Lease(message)) => {
-                    self.lease_events.push(LeaseEvent::Message(message));
                 }
                 ChannelInput::Control(command) => commands.push(command),
             }
         });
         self.peers.handle_forwarded(host.engine_mut());
-        if !self.lease_events.is_empty() {
-            self.lease_events.drain(..).for_each(|event| table::on_lease_event(host, event));
-            self.lease_events.shrink_to(limits::CORE_BATCH_REUSE_MAX);
-        }
         host.engine_mut().route_data_effects();
         host.engine_mut().handle_queued();
         for command in commands {

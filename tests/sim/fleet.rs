@@ -128,11 +128,6 @@ fn a_call_without_its_service_gets_another_list() {
 }
 
 #[test]
-fn a_handover_with_a_tombstone_hides_a_living_lease() {
-    drills_find(OmittedRule::HandoverSparesOtherClaims, "change: Removed, cause: Moved");
-}
-
-#[test]
 fn without_a_repeated_push_a_java_cache_stays_stale() {
     drills_find(OmittedRule::PushesRepeated, "Java2 cache is wrong");
 }
@@ -151,11 +146,6 @@ fn go_gives_up_its_subscriptions_after_an_error_response() {
         seeds.filter_map(|seed| world::run_power_losses(seed, rule).err()),
         "Go22 cache is wrong",
     );
-}
-
-#[test]
-fn without_offers_a_lease_does_not_move_to_its_home() {
-    drills_find(OmittedRule::LeasesOffered, "two nodes publish a lease");
 }
 
 #[test]
@@ -201,28 +191,13 @@ fn a_lease_outlasts_the_heartbeats_that_went_to_a_lost_node() {
 }
 
 #[test]
-fn a_disputed_lease_is_settled_at_its_next_home() {
-    seeds_hold(&[4_960, 5_141]);
-}
-
-#[test]
 fn a_handover_that_is_resent_ends_no_grace_period() {
     seeds_hold(&[200_174, 302_546]);
 }
 
 #[test]
-fn a_change_that_its_home_has_missed_or_reordered_is_registered_again() {
-    seeds_hold(&[9_193, 9_869, 11_184]);
-}
-
-#[test]
 fn an_unready_node_holds_no_client_until_its_lease_expires() {
     seeds_hold(&[11_600]);
-}
-
-#[test]
-fn a_provider_outlasts_a_lost_renewal_and_a_deregistration_that_only_its_copy_remembers() {
-    seeds_hold(&[4_227, 4_670]);
 }
 
 #[test]
@@ -367,17 +342,14 @@ fn refusals_in_flight_count_as_no_divergence() {
 }
 
 #[test]
-fn a_copy_that_has_missed_a_deregistration_spares_a_later_lease() {
-    soak_seeds_hold(&[60_017_935]);
-}
-
-#[test]
 fn the_end_of_a_deregistered_claim_spares_the_next_registration() {
     crate::world_holds(Scenario::of(77_001_825), 77_001_825);
 }
 
 #[test]
-fn a_heartbeat_restores_the_last_of_several_quick_changes() {
+fn a_lease_has_the_last_of_several_quick_changes() {
+    seeds_hold(&[4_227, 4_670, 4_960, 5_141, 9_193, 9_869, 11_184]);
+    soak_seeds_hold(&[60_017_935]);
     for seed in [91_001_147, 91_001_459] {
         crate::world_holds(Scenario::of(seed), seed);
     }

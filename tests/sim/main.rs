@@ -5,6 +5,7 @@
 mod consensus;
 mod disk;
 mod fleet;
+mod leases;
 mod model_log;
 mod overload;
 mod random;

@@ -114,7 +114,7 @@ fn a_confirmed_change_outranks_the_claim_of_a_closed_connection_and_survives_a_c
 }
 
 #[test]
-fn a_home_that_has_rejoined_publishes_a_lease_again_before_it_takes_it_back() {
+fn a_lease_stays_listed_while_a_node_rejoins() {
     seeds_hold(&[28_210_837, 28_213_225]);
 }
 

@@ -74,6 +74,7 @@ fn run(seed: u64) -> Result<BTreeSet<Exemption>, String> {
         1..4 if world::is_fit_for_power_losses(Scenario::basic(seed)) => {
             world::run_power_losses(seed, None).map_err(|it| format!("power losses of {it}"))
         }
+        4..14 => world::run_lease_faults(seed, None).map_err(|it| format!("leases of {it}")),
         _ => Ok(()),
     }?;
     Ok(summary.exemptions)

@@ -43,8 +43,8 @@ use nodes::SimWorld;
 pub(crate) use checks::exemption_tally::Exemption;
 pub(crate) use clients::churn;
 pub(crate) use clients::fleet::{
-    run_batch_faults, run_drills, run_full_budget, run_last_node, run_override_ends,
-    run_partial_refusals, run_refusals, run_skewed_move,
+    LeaseStep, run_batch_faults, run_drills, run_full_budget, run_last_node, run_lease_faults,
+    run_lease_schedule, run_override_ends, run_partial_refusals, run_refusals, run_skewed_move,
 };
 pub(crate) use faults::graces::{run_moves_in_grace, run_silent_loss};
 pub(crate) use faults::group_outages::run_group_outage;

@@ -173,8 +173,7 @@ fn http_providers_are_sent_on_until_the_partition_ends_and_lose_nothing() {
     site.heal();
 
     eventually("renewals succeed again", || (renew(), beat().status) == (200, 200));
-    // The instance sent no heartbeat while the cluster healed, so it may have expired. Its home
-    // asks for it again until the handover is complete.
+    // The instance sent no heartbeat while the cluster healed, so it may have expired.
     eventually("the instance is known", || {
         assert_eq!(register().body, "ok");
         beat().json()["code"] == 10_200
@@ -202,7 +201,7 @@ fn short_partitions_hide_no_http_provider() {
         wait_for_fault(&site.nodes[0], &["is down"]);
         site.heal();
 
-        eventually("every lease has one home", || published() == PROVIDERS as u64);
+        eventually("every lease is counted once", || published() == PROVIDERS as u64);
         eventually("every provider is listed", || listed() == PROVIDERS);
     }
 }

@@ -11,6 +11,7 @@ mod crashes;
 mod disk;
 mod dns;
 mod isolation;
+mod leases;
 mod loopback;
 mod meta_disk;
 mod migration;

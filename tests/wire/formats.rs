@@ -12,15 +12,11 @@ use bincode::Options;
 use rollcall_cluster::exchange::{
     self, BatchVerdict, ClaimEvent, Denial, OwnerLimit, ToData, ToSession,
 };
+use rollcall_cluster::lease::{LeaseAction, LeaseOutcome, Standing};
 use rollcall_cluster::link::{Advertised, DialTarget, Hello, LinkNotice, ProtocolRange, Roles};
 use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_cluster::replication::ToReplica;
 use rollcall_cluster::slots::{self, NodeState, SlotCount};
-use rollcall_core::access::Protocol;
-use rollcall_core::leases::homes::LeaseSubject;
-use rollcall_core::leases::{
-    LeaseAction, LeaseContent, LeaseMessage, LeaseReply, LeaseTrailer, OfferOutcome,
-};
 use rollcall_core::query::names::{NamePage, NameQuery, ServiceContent};
 use rollcall_core::query::totals::{RegistryTotals, TotalsQuery};
 use rollcall_meta_core::auth::{
@@ -80,20 +76,12 @@ fn links() -> Json {
         .with::<SocketAddr>();
     let layouts = layouts.with::<Hello>().with::<RegisterId>();
     let layouts = layouts.with::<OwnerLimit>().with::<Denial>();
+    let layouts = layouts.with::<Proof>().with::<RefusalKind>().with::<Standing>();
+    let layouts = layouts.with::<LeaseAction>().with::<LeaseOutcome>();
     let layouts = layouts.with::<BatchVerdict>().with::<ClaimEvent>();
     let layouts = layouts.with::<exchange::DatumChange>().with::<ToData>();
     let layouts = layouts.with::<ToSession>().with::<ToReplica>();
     layouts.with::<PeerPayload>().with::<PeerMessage>().listed()
-}
-
-/// The layouts of the messages about leases.
-fn leases() -> Json {
-    let layouts = Layouts::new().with::<IpAddr>().with::<SocketAddr>();
-    let layouts = layouts.with::<Protocol>().with::<RefusalKind>();
-    let layouts = layouts.with::<LeaseSubject>().with::<LeaseAction>();
-    let layouts = layouts.with::<LeaseReply>().with::<OfferOutcome>();
-    let layouts = layouts.with::<Proof>().with::<LeaseTrailer>();
-    layouts.with::<LeaseContent>().with::<LeaseMessage>().listed()
 }
 
 /// The layouts of the commands in the Raft log.
@@ -177,7 +165,6 @@ fn added_in(protocol: u8) -> Json {
                 new().with::<NodeState>().with::<slots::TableChange>().with::<RoundRequest>();
             json!({
                 "health": new().with::<HealthReport>().with::<HealthSummary>().with::<LinkNotice>().listed(),
-                "leases": leases(),
                 "links": links(),
                 "names": new().with::<ServiceContent>().with::<NameQuery>().with::<NamePage>().listed(),
                 "rounds": rounds.with::<TotalsQuery>().with::<RegistryTotals>().listed(),

@@ -47,7 +47,8 @@ impl GraceGroup {
 
     /// Whether the table no longer lists the group's session.
     pub fn is_down(self, table: &SlotTable) -> bool {
-        self != Self::of(Holder::OWNER) && table.session(self.node) != Some(self.incarnation)
+        ![Holder::OWNER, Holder::LEASE].map(Self::of).contains(&self)
+            && table.session(self.node) != Some(self.incarnation)
     }
 
     /// The grace period, if the shortest one is `configured`.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::digest::ClaimDigest;
 use crate::history::Cause;
+use crate::lease::{LeaseCall, LeaseResponse, Standing};
 use rollcall_protocol::model::names::{DataInfoId, RegisterId, brief};
 use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_protocol::model::version::DatumVersion;
@@ -78,6 +79,15 @@ pub enum ToData {
         /// The version of the copy.
         version: DatumVersion,
     },
+    /// A request about a lease. Until `LeaseDone` arrives, it is resent whenever the stream restarts.
+    Lease {
+        #[serde(with = "brief")]
+        data_info_id: DataInfoId,
+        /// Returned in `LeaseDone`.
+        token: Token,
+        call: Arc<LeaseCall>,
+        standing: Standing,
+    },
 }
 
 impl ToData {
@@ -90,6 +100,7 @@ impl ToData {
             | Self::Interest { data_info_id, .. }
             | Self::Version { data_info_id, .. }
             | Self::CheckCopy { data_info_id, .. }
+            | Self::Lease { data_info_id, .. }
             | Self::NoInterest { data_info_id } => data_info_id,
         }
     }
@@ -167,8 +178,6 @@ pub enum ClaimEvent {
         /// The version of the session's claim.
         version: i64,
     },
-    /// The session's deregistration without a claim has found a lease. This precedes its `Done`.
-    LeaseFound,
     /// After the session's deregistration without a claim, no session has one.
     Gone,
 }
@@ -283,6 +292,12 @@ pub enum ToSession {
         /// Whether an `Interest` would have got this version at once.
         is_current: bool,
     },
+    /// The response to `Lease`.
+    LeaseDone {
+        /// The token of the request.
+        token: Token,
+        response: Box<LeaseResponse>,
+    },
 }
 
 impl ToSession {
@@ -299,7 +314,7 @@ impl ToSession {
     /// Returns the service that the message is about, if any.
     pub fn data_info_id(&self) -> Option<&DataInfoId> {
         match self {
-            Self::Done { .. } | Self::CopyChecked { .. } => None,
+            Self::Done { .. } | Self::CopyChecked { .. } | Self::LeaseDone { .. } => None,
             Self::Report(report) => Some(&report.data_info_id),
             Self::Notice { data_info_id, .. }
             | Self::Snapshot { data_info_id, .. }

@@ -69,7 +69,7 @@ impl Fence<'_> {
             PeerPayload::RecoveryRequest { .. } => {
                 self.check_at_previous_replica(row, from, message)
             }
-            PeerPayload::RecoveryResponse(_) => self.check_from_replica(row, from, message),
+            PeerPayload::RecoveryResponse(..) => self.check_from_replica(row, from, message),
             // It changes nothing, and the session fences the response.
             PeerPayload::CopyRequest(_) => FenceVerdict::Accepted,
             PeerPayload::CopyResponse(list)
@@ -78,6 +78,8 @@ impl Fence<'_> {
                 FenceVerdict::Dropped
             }
             PeerPayload::CopyResponse(_) => self.check_copy(row, from, message),
+            // A date is a ticket whichever owner has issued it.
+            PeerPayload::LeaseDates(_) => FenceVerdict::Accepted,
             // The engine expands these before they get here.
             PeerPayload::RetainedEntries { .. } => FenceVerdict::Dropped,
         }
@@ -296,6 +298,7 @@ mod tests {
             after: Position(1),
             to: Position(2),
             entries: Vec::new(),
+            lease_dates: crate::lease::SlotDates::default(),
         })
     }
 

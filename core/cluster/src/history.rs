@@ -28,7 +28,7 @@ pub use hints::CauseHint;
 pub use hints::{CauseHints, HintKind};
 pub use record::ListEvent;
 pub use record::entries_in;
-pub use recorder::Recorder;
+pub use recorder::{Recorder, SlotOwners};
 pub use search::{HistoryPage, Search, ServiceSelector};
 
 #[cfg(test)]

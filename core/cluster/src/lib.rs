@@ -15,6 +15,7 @@ pub mod fence;
 pub mod handshakes;
 pub mod history;
 pub mod lagging_peer;
+pub mod lease;
 pub mod limits;
 pub mod link;
 pub mod load;

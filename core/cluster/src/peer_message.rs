@@ -16,6 +16,7 @@ use crate::deadlines::SlotDeadlines;
 use crate::digest::SlotDigests;
 use crate::exchange::{ToData, ToSession};
 use crate::history::CauseHint;
+use crate::lease::LeaseDate;
 use crate::replication::{
     Position, ReplicationGap, ShortList, StreamResume, ToReplica, short_list,
 };
@@ -96,10 +97,10 @@ pub enum PeerPayload {
         /// The owner's highest version in the slot.
         above: DatumVersion,
     },
-    /// Previous replica to owner: the lists newer than the owner's. If lost, they are requested
-    /// again.
+    /// Previous replica to owner: the lists newer than the owner's, and the latest date of a lease. If lost, they are
+    /// requested again.
     #[serde(rename = "Kept")]
-    RecoveryResponse(Vec<VisibleList>),
+    RecoveryResponse(Vec<VisibleList>, LeaseDate),
     /// Any node to an owner: whether its memory budget is full. It is repeated while that is so,
     /// and expires otherwise.
     MemoryStatus {
@@ -132,11 +133,17 @@ pub enum PeerPayload {
     CopyRequest(DataInfoId),
     /// The response. A node without a usable copy sends none.
     CopyResponse(Box<VisibleList>),
+    /// Owner to a session that does not replicate these slots: their latest dates. If lost, the session has older tickets
+    /// until the link is up again.
+    LeaseDates(Vec<(Slot, LeaseDate)>),
 }
 
 impl PeerPayload {
     /// Returns whether the receiver is the session of the slot's core, rather than its data shard.
     pub fn is_for_session(&self) -> bool {
-        matches!(self, Self::ToSession(_) | Self::ResyncRequest | Self::CopyResponse(_))
+        matches!(
+            self,
+            Self::ToSession(_) | Self::ResyncRequest | Self::CopyResponse(_) | Self::LeaseDates(_)
+        )
     }
 }

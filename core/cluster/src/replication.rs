@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use crate::lease::{ReplicatedLease, SlotDates};
 use crate::slots::Epoch;
 use rollcall_protocol::model::names::{DataInfoId, RegisterId, brief};
 use rollcall_protocol::model::publisher::{Precedence, Publisher};
@@ -84,6 +85,7 @@ pub enum ToReplica {
         entries: Vec<ReplicationEntry>,
         /// Set on the last part: the position that the snapshot covers.
         through: Option<Position>,
+        lease_dates: SlotDates,
     },
     /// The changes between two positions.
     #[serde(rename = "Steps")]
@@ -97,6 +99,8 @@ pub enum ToReplica {
         /// The changed entries.
         #[serde(rename = "steps")]
         entries: Vec<ReplicationEntry>,
+        /// Dates only rise, so the default changes nothing.
+        lease_dates: SlotDates,
     },
 }
 
@@ -129,6 +133,8 @@ pub struct ReplicatedRegistration {
     /// The claims to the id.
     #[serde(with = "short_list")]
     pub claims: ShortList<ReplicatedClaim>,
+    /// Set if one of them is a lease.
+    pub lease: Option<Box<ReplicatedLease>>,
 }
 
 impl ReplicatedRegistration {
@@ -138,6 +144,7 @@ impl ReplicatedRegistration {
             register_id: publisher.register_id.clone(),
             tombstone: None,
             claims: [ReplicatedClaim { publisher, is_superseded: false, is_held: false }].into(),
+            lease: None,
         }
     }
 
@@ -147,7 +154,10 @@ impl ReplicatedRegistration {
         let [claim] = &*self.claims else {
             return None;
         };
-        let is_plain = self.tombstone.is_none() && !claim.is_superseded && !claim.is_held;
+        let is_plain = self.tombstone.is_none()
+            && self.lease.is_none()
+            && !claim.is_superseded
+            && !claim.is_held;
         (is_plain && claim.publisher.register_id == self.register_id).then_some(&claim.publisher)
     }
 }

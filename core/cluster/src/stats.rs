@@ -142,7 +142,7 @@ stats! {
             tls_faults = "failed",
         }
 
-        /// Publishers registered by clients of this node, and the persistent instances of the slots that it serves.
+        /// Publishers registered by clients of this node, and the leases and persistent instances of the slots that it serves.
         Gauge "publishers" { publishers }
         /// Subscribers registered by clients of this node.
         Gauge "subscribers" { subscribers }
@@ -176,7 +176,7 @@ stats! {
         Gauge "publishers_in_grace" { publishers_in_grace }
         /// Subscribed services that are served in degraded mode, from their last known list and this node's own clients.
         Gauge "services_degraded" { services_degraded }
-        /// Publishers restored from the journal, and leases without a home node, whose clients have not registered again.
+        /// Publishers restored from the journal whose clients have not registered again.
         Gauge "publishers_awaiting" { publishers_awaiting }
 
         /// Cores whose disk is failing, or has been slow for several seconds.
@@ -273,7 +273,7 @@ stats! {
         Counter "registrations_unconfirmed_total" { refused_unconfirmed }
         /// Registrations that had no effect because a newer version was already stored.
         Counter "registrations_stale_total" { registrations_stale }
-        /// HTTP providers that were published again, because they were renewed but not listed.
+        /// Nacos instances that a heartbeat has published again, because their registration was lost.
         Counter "leases_republished_total" { leases_republished }
         /// Tombstones evicted early because there were too many. A delayed older registration may then reappear.
         Counter "removals_forgotten_early_total" { removals_forgotten_early }

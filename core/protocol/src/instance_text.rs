@@ -8,6 +8,5 @@ mod availability;
 mod edits;
 
 pub use address::InstanceAddress;
-pub use availability::is_lease;
 pub use availability::{Health, available, bytes_without_health, has_unavailable};
 pub use edits::Edits;

@@ -10,6 +10,7 @@ pub mod listeners;
 pub mod memory;
 pub mod names;
 pub mod probe;
+pub mod proof;
 pub mod publisher;
 pub mod replacement;
 pub mod tombstones;

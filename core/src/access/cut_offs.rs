@@ -11,6 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{Grant, Guard, KeyChange, Principal};
 
+/// Identifies the client of a lease, in the same way on all nodes. All services of one Nacos instance are one client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LeaseClientId(pub(crate) u64);
+
 /// A planned change of the keys. All queries about it share one, so that a node prepares the keys once.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct KeyPlan {
@@ -68,6 +72,8 @@ pub struct ClientAccess {
     pub principals: Vec<Principal>,
     /// Set for a Bolt connection. The caller must check its registrations, which other cores hold.
     pub bolt: Option<ConnectId>,
+    /// Set for a lease. Its client may have others, on any node.
+    pub lease_client: Option<LeaseClientId>,
     /// The most harmful loss.
     pub loss: Option<AccessLoss>,
     /// The number of losses.
@@ -77,7 +83,7 @@ pub struct ClientAccess {
 impl ClientAccess {
     /// A client that loses nothing.
     pub fn new(address: SocketAddr, app: Option<Name>, principals: Vec<Principal>) -> Self {
-        Self { address, app, principals, bolt: None, loss: None, loss_count: 0 }
+        Self { address, app, principals, bolt: None, lease_client: None, loss: None, loss_count: 0 }
     }
 
     /// Records a loss.

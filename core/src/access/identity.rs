@@ -19,7 +19,7 @@ pub struct Principal {
     /// The key's creation time, which tells it from a later key of the same name. `None` for a
     /// certificate.
     pub generation: Option<u64>,
-    /// The credential with which it has authenticated. It is never stored, and a lease message sends it separately.
+    /// The credential with which it has authenticated. It is never stored, and the call of a lease has its own copy.
     #[serde(skip)]
     pub proof: Proof,
 }

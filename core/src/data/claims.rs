@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use rollcall_cluster::exchange::Removal;
 use rollcall_cluster::replication::ReplicatedClaim;
-use rollcall_protocol::instance_text::{has_unavailable, is_lease};
+use rollcall_protocol::instance_text::has_unavailable;
 use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_protocol::nacos::Instance;
 
@@ -78,10 +78,12 @@ impl Claim {
 }
 
 /// Whether a publisher is a lease whose heartbeats have stopped.
-pub(crate) fn is_overdue_lease(publisher: &Publisher) -> bool {
+fn is_overdue_lease(publisher: &Publisher) -> bool {
     let texts = publisher.boxes.texts().flatten();
     let mut instances = texts.filter_map(|it| Instance::parse(&it.to_string_lossy()));
-    has_unavailable(publisher) && is_lease(publisher) && instances.any(|it| !it.healthy)
+    publisher.holder == Holder::LEASE
+        && has_unavailable(publisher)
+        && instances.any(|it| !it.healthy)
 }
 
 /// All claims to one registration id.
@@ -250,7 +252,7 @@ impl Claims {
     }
 
     /// Takes out the claim to list. A held claim wins only if there is no other. So does an overdue
-    /// lease: its renewals may go to a node that cannot reach its home.
+    /// lease, whose client may have changed to a connection.
     pub(super) fn elect(&mut self) -> Option<Claim> {
         let is_contested = self.0.len() > 1;
         let claims = self.0.iter().enumerate();

@@ -164,6 +164,15 @@ impl Datum {
         self.publishers.find(register_id).into_iter().chain(hidden)
     }
 
+    /// The claim of the lease with this id, listed or hidden.
+    pub(super) fn lease_claim(&self, register_id: &RegisterId) -> Option<&Arc<Publisher>> {
+        self.claims_to(register_id).find(|claim| claim.holder == Holder::LEASE)
+    }
+
+    pub(super) fn lease_claims(&self) -> impl Iterator<Item = &Arc<Publisher>> {
+        self.claims().filter(|claim| claim.holder == Holder::LEASE)
+    }
+
     /// Adds a session's claim. Returns the effect on the list, and the tombstone that hides the
     /// claim, if one does.
     pub(super) fn put(
@@ -171,7 +180,10 @@ impl Datum {
         publisher: Arc<Publisher>,
         tombstone: Option<Precedence>,
     ) -> (ListChange, Option<Precedence>) {
-        if tombstone.is_some() || self.is_contested(&publisher.register_id) {
+        if tombstone.is_some()
+            || self.is_contested(&publisher.register_id)
+            || self.meets_lease(&publisher)
+        {
             let mut refused = None;
             let register_id = publisher.register_id.clone();
             let list_change = self
@@ -201,6 +213,13 @@ impl Datum {
             }
         };
         (list_change, None)
+    }
+
+    /// Whether a lease and another claim have this id. Then health has a part in the choice between them.
+    #[inline]
+    fn meets_lease(&self, publisher: &Publisher) -> bool {
+        publisher.holder == Holder::LEASE
+            && self.find(&publisher.register_id).is_some_and(|it| it.holder != Holder::LEASE)
     }
 
     /// Like [`Self::put`], for a claim that a session sends again. It does not replace a later version that

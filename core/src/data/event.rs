@@ -56,6 +56,8 @@ pub enum Event {
     },
     /// Stop waiting for these clients, and remove their publishers from before the restart.
     Expel(ClientSelector),
+    /// These are all the clients that may not publish.
+    BlockLeases(ClientSelector),
     /// Remove the publishers that have no session and that this change no longer allows.
     Revoke(KeyChange),
     /// The same again, for what keys had published before this time, in Unix milliseconds.

@@ -29,8 +29,10 @@ mod snapshot;
 mod usage;
 mod version_limit;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use rollcall_cluster::lease::LeaseDate;
 use rollcall_protocol::machine::{Instant, Now, earliest};
 use rollcall_protocol::model::disk::{DiskFailure, DiskOperation, DiskQueue, JournalFile};
 use rollcall_protocol::model::memory;
@@ -86,6 +88,8 @@ pub struct Journal {
     gap_marker: GapMarker,
     seal: Seal,
     reports: Vec<DataReport>,
+    /// The latest date of the leases in each slot. Each new segment starts with them.
+    lease_dates: BTreeMap<u64, LeaseDate>,
     /// Bytes written so far.
     written_bytes: u64,
 }
@@ -130,6 +134,7 @@ impl Journal {
             wants_snapshot: false,
             seal: Seal::Open,
             reports: Vec::new(),
+            lease_dates: BTreeMap::new(),
             written_bytes: 0,
         }
     }
@@ -325,6 +330,28 @@ impl Journal {
     /// Records a new version of a datum whose publishers are unchanged.
     pub(super) fn append_version(&mut self, data_info_id: &DataInfoId, version: DatumVersion) {
         self.append(&JournalEntry::empty(data_info_id, version), version);
+    }
+
+    /// Takes a date that was replayed.
+    pub(super) fn restore_lease_date(&mut self, slot_start: u64, date: LeaseDate) {
+        self.lease_dates.insert(slot_start, date);
+    }
+
+    /// Records that the journal has all writes of leases in a slot up to this date.
+    #[inline]
+    pub(super) fn raise_lease_date(&mut self, slot_start: u64, date: LeaseDate) {
+        if date > LeaseDate::LOWEST && self.lease_dates.get(&slot_start) < Some(&date) {
+            self.lease_dates.insert(slot_start, date);
+            self.append(&JournalEntry::LeaseDate { slot_start, date }, DatumVersion::UNKNOWN);
+        }
+    }
+
+    /// Voids the date of a slot.
+    pub(super) fn drop_lease_date(&mut self, slot_start: u64) {
+        if self.lease_dates.remove(&slot_start).is_some() {
+            let date = LeaseDate::LOWEST;
+            self.append(&JournalEntry::LeaseDate { slot_start, date }, DatumVersion::UNKNOWN);
+        }
     }
 
     #[inline]

@@ -12,10 +12,9 @@ use rollcall_protocol::model::memory::SessionMemory;
 use rollcall_protocol::model::names::{DataInfoId, NodeId, RegisterId};
 use rollcall_protocol::model::publisher::Publisher;
 
-use super::Data;
 use super::replacement::frees_memory;
-use super::state::ShardState;
 use super::topology::Topology;
+use super::{Data, ShardState};
 use crate::limits;
 
 /// The publishers that have grown while a node was full, with their sizes before that.
@@ -65,8 +64,9 @@ pub(super) fn check_room(
     topology: &mut impl Topology,
     service: &DataInfoId,
     publisher: &Publisher,
+    client: NodeId,
 ) -> Result<(), OwnerLimit> {
-    let (client, added_bytes) = (publisher.holder.node, publisher.pushed_bytes());
+    let added_bytes = publisher.pushed_bytes();
     let Some(limit) =
         topology.exceeded_memory_limit(service, client, added_bytes, state.stored_bytes())
     else {

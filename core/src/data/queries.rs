@@ -1,5 +1,7 @@
 //! Answers admin queries and metrics requests about a data shard. Long results are paginated.
 
+mod leases;
+
 use std::sync::Arc;
 
 use rollcall_cluster::slots::StoredAmount;
@@ -19,6 +21,9 @@ use crate::query::{
     BusyRow, CoreCounts, DatumRow, ListedPublishers, PageBuilder, PageCursor, Query, QueryResult,
     ResultPage, Selection, SharedPublisher, contains_ignoring_case,
 };
+
+/// Selects a publisher of a service.
+type PublisherFilter<'a> = dyn Fn(&DataInfoId, &Publisher) -> bool + 'a;
 
 impl Data {
     /// Prepares the index that a query is about to use.
@@ -49,12 +54,10 @@ impl Data {
                 QueryResult::Datums(datum_rows(&self.state, after, |it| it.is_service))
             }
             Query::StoredPublishers { selection, after } => {
-                QueryResult::Publishers(match selection {
-                    Selection::DataInfoId(wanted) => publishers_of(datums, wanted, after),
-                    Selection::All | Selection::Connections(_) | Selection::Address(_) => {
-                        stored_publishers(datums, selection, after)
-                    }
-                })
+                QueryResult::Publishers(stored_publishers(datums, selection, after, &|_, _| true))
+            }
+            Query::Leases(selection, after) => {
+                QueryResult::Publishers(self.leases(selection, after))
             }
             Query::Listed { data_info_id, address, metadata_bytes } => {
                 QueryResult::Listed(self.listed(data_info_id, address.as_ref(), *metadata_bytes))
@@ -123,6 +126,7 @@ impl Data {
 
     /// Fills in this shard's counts.
     pub fn count(&self, counts: &mut CoreCounts) {
+        counts.publishers += self.served_lease_count();
         counts.datums = self.state.datums.service_count() as u64;
         counts.stored_publishers = self.state.stored.count as u64;
         counts.awaiting_publishers = self.awaited_count() as u64;
@@ -142,10 +146,12 @@ impl Data {
         let stats = &mut state.stats;
         stats.datums = state.datums.service_count() as u64;
         stats.stored_publishers = state.stored.count as u64;
-        stats.memory_publishers =
-            (state.stored.record_bytes() + state.stored.list_entry_bytes()) as u64;
+        stats.memory_publishers = (state.stored.record_bytes()
+            + state.stored.list_entry_bytes()
+            + state.leases.bytes()) as u64;
         let replayed = state.replayed_removals.as_ref().map_or(0, |it| it.bytes());
-        stats.memory_removals = (state.tombstones.bytes() + replayed) as u64;
+        stats.memory_removals =
+            (state.tombstones.bytes() + replayed + state.leases.dates.bytes()) as u64;
         stats.removals_forgotten_early = state.tombstones.evicted_early();
         stats.memory_services = (state.datums.len() * memory::SERVICE_BYTES) as u64;
         stats.memory_buffers = state.journal.pending_bytes() as u64;
@@ -153,7 +159,8 @@ impl Data {
         stats.publishers_awaiting = state.retention.awaited_count() as u64;
         let cluster = self.cluster.as_ref();
         // A cluster node charges them with everything else that it stores.
-        stats.published_bytes = cluster.map_or(state.capacity.awaited_bytes() as u64, |_| 0);
+        let charged = state.capacity.awaited_bytes() + state.leases.charged_bytes();
+        stats.published_bytes = cluster.map_or(charged as u64, |_| 0);
         stats.said_awaiting_copies = cluster.map_or(0, |it| it.unreplicated_count() as u64);
         stats.replicas_loading = cluster.map_or(0, |it| it.loading_replica_count() as u64);
         stats.journal_degraded = u64::from(state.journal.degraded_reason().is_some());
@@ -189,11 +196,12 @@ fn publishers_of(
     datums: &DatumStore,
     id: &DataInfoId,
     after: &PageCursor,
+    filter: &PublisherFilter<'_>,
 ) -> ResultPage<SharedPublisher> {
     let mut page = PageBuilder::default();
     let datum = datums.get(id);
     let stopped = datum.map(|datum| {
-        collect_publishers(id, datum, resume_point(after), &Selection::All, &mut page)
+        collect_publishers(id, datum, resume_point(after), &Selection::All, filter, &mut page)
     });
     match stopped {
         None | Some(Ok(())) => page.finish(None),
@@ -207,7 +215,11 @@ fn stored_publishers(
     datums: &DatumStore,
     of: &Selection,
     after: &PageCursor,
+    filter: &PublisherFilter<'_>,
 ) -> ResultPage<SharedPublisher> {
+    if let Selection::DataInfoId(wanted) = of {
+        return publishers_of(datums, wanted, after, filter);
+    }
     let (start, _) = after.position();
     // The previous page may have ended inside a datum, so only the first datum resumes in the
     // middle.
@@ -222,7 +234,9 @@ fn stored_publishers(
         let Some((id, datum)) = entry else {
             continue;
         };
-        if let Err(last_returned) = collect_publishers(id, datum, resume_after, of, &mut page) {
+        if let Err(last_returned) =
+            collect_publishers(id, datum, resume_after, of, filter, &mut page)
+        {
             return page.finish(Some(PageCursor::Datum { position: index, after: last_returned }));
         }
     }
@@ -253,6 +267,7 @@ fn collect_publishers(
     datum: &Datum,
     resume_after: Option<&(Name, RegisterId)>,
     of: &Selection,
+    filter: &PublisherFilter<'_>,
     page: &mut PageBuilder<SharedPublisher>,
 ) -> Result<(), Option<(Name, RegisterId)>> {
     let mut last: Option<&Publisher> = None;
@@ -263,7 +278,9 @@ fn collect_publishers(
             return Err(last_returned.or_else(|| resume_after.cloned()));
         }
         page.count_scanned();
-        page.add_selected(of, id, publisher);
+        if filter(id, publisher) {
+            page.add_selected(of, id, publisher);
+        }
         last = Some(publisher);
     }
     Ok(())

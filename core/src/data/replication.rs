@@ -36,13 +36,15 @@ mod survivors;
 mod takeover;
 mod unreplicated;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rollcall_cluster::deadlines::SlotDeadlines;
 use rollcall_cluster::exchange::ToData;
 use rollcall_cluster::fence::{Fence, FenceVerdict};
+use rollcall_cluster::lease::SlotDates;
 use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::replication::ToReplica;
 use rollcall_cluster::resend;
 use rollcall_cluster::resync::VisibleList;
 use rollcall_cluster::slots::{Epoch, Slot, SlotTable, TableVersion};
@@ -84,7 +86,8 @@ struct StreamSource {
 }
 
 impl<'a> Replicator<'a> {
-    pub(super) fn new(state: &'a mut ShardState, cluster: &'a mut ShardCluster) -> Self {
+    pub(super) fn new(now: Now, state: &'a mut ShardState, cluster: &'a mut ShardCluster) -> Self {
+        cluster.now = now.monotonic;
         Self { state, cluster }
     }
 
@@ -122,6 +125,7 @@ impl<'a> Replicator<'a> {
             Event::Linked(node) => {
                 let slots = self.cluster.local_slots();
                 self.repairs().on_linked(node, slots, out);
+                self.state.leases.dates.announce_all();
                 let session = NodeCore { node, ..self.cluster.identity.me };
                 report_again(&mut self.writer(), now.monotonic, session, out);
             }
@@ -152,6 +156,8 @@ impl<'a> Replicator<'a> {
         let held = self.state.protection.started.iter().map(|it| self.cluster.table.slot_of(it));
         self.cluster.unsent_deadlines.extend(held);
         protection::end_holds(&mut self.writer(), now);
+        self.writer().leases().on_timeout(now);
+        self.announce_lease_dates(now, out);
         self.writer().restart().renew_uncertain(now);
         VersionKeeper::new(self.state, self.cluster).retain_watched_empty_lists(now.monotonic);
         self.sender().flush(now.monotonic, out);
@@ -213,10 +219,12 @@ impl<'a> Replicator<'a> {
                 DigestChecker::new(self.state, self.cluster).on_digests(node, &digests, out);
             }
             PeerPayload::ToReplica(update) => {
-                self.on_replication(now, source, |it| it.receive(update), out);
+                let (ToReplica::SnapshotPart { lease_dates, .. }
+                | ToReplica::Entries { lease_dates, .. }) = update;
+                self.on_replication(now, source, lease_dates, |it| it.receive(update), out);
             }
             PeerPayload::Resume(resume) => {
-                self.on_replication(now, source, |it| it.resume(resume), out);
+                self.on_replication(now, source, SlotDates::default(), |it| it.resume(resume), out);
             }
             PeerPayload::ReplicaAck { attempt, position } => {
                 self.sender().on_ack(node, slot, attempt, position, out);
@@ -232,8 +240,8 @@ impl<'a> Replicator<'a> {
             PeerPayload::ReplicaGap(gap) => self.sender().on_gap(node, slot, gap, out),
             PeerPayload::Sealed { position } => self.takeover().on_sealed(now, slot, position, out),
             PeerPayload::RecoveryRequest { above } => self.on_lists_request(node, slot, above, out),
-            PeerPayload::RecoveryResponse(lists) => {
-                self.takeover().on_lists(now, node, slot, lists, out)
+            PeerPayload::RecoveryResponse(lists, lease_date) => {
+                self.takeover().on_lists(now, node, slot, lists, lease_date, out)
             }
             PeerPayload::MemoryStatus { exceeded_limit } => {
                 let memory = &mut self.cluster.memory;
@@ -245,6 +253,7 @@ impl<'a> Replicator<'a> {
             PeerPayload::RetainedEntries { .. } => {}
             PeerPayload::ToSession(_)
             | PeerPayload::ResyncRequest
+            | PeerPayload::LeaseDates(_)
             | PeerPayload::CopyResponse(_) => {
                 debug_assert!(false, "{slot:?}: a message for a session reached the data role");
             }
@@ -294,10 +303,12 @@ impl<'a> Replicator<'a> {
         &mut self,
         now: Now,
         source: StreamSource,
+        lease_dates: SlotDates,
         receive: impl FnOnce(&mut ReplicaProgress) -> ReplicaUpdate,
         out: &mut Vec<Effect>,
     ) {
         let StreamSource { owner, slot, epoch, table_version } = source;
+        let slot_start = self.cluster.start_of(slot);
         let roles = self.cluster.roles_mut(slot);
         if roles.owned.as_ref().is_some_and(|it| !it.is_following()) {
             return;
@@ -323,13 +334,16 @@ impl<'a> Replicator<'a> {
             ReplicaUpdate::Snapshot(steps) => {
                 self.cluster.released.remove(&slot);
                 copies::on_snapshot(self.cluster, now.monotonic, slot);
+                self.replica().drop_lease_dates(slot_start);
                 self.replica().replace_slot(now.monotonic, slot, steps);
+                self.replica().apply_lease_dates(now, slot_start, lease_dates);
                 ack()
             }
             ReplicaUpdate::Changes(steps) => {
                 for step in steps {
                     self.replica().apply_change(now, step);
                 }
+                self.replica().apply_lease_dates(now, slot_start, lease_dates);
                 if !acks::is_awaited(self.cluster, slot, epoch, table_version) {
                     return;
                 }
@@ -363,7 +377,8 @@ impl<'a> Replicator<'a> {
             })
         });
         let epoch = self.cluster.table.row(slot).epoch;
-        let content = PeerPayload::RecoveryResponse(lists.collect());
+        let lease_date = self.state.leases.dates.export(self.cluster.start_of(slot)).latest;
+        let content = PeerPayload::RecoveryResponse(lists.collect(), lease_date);
         out.push(self.cluster.to_peer(owner, slot, epoch, content));
     }
 
@@ -380,6 +395,15 @@ impl<'a> Replicator<'a> {
         cluster.mismatched.clear();
         cluster.memory.on_table(cluster.identity, &cluster.table);
         state.retention.on_table(now.monotonic, &previous, &cluster.table, &mut state.datums);
+        if previous.sessions() != cluster.table.sessions() {
+            state.leases.dates.announce_all();
+            let conditions = &mut state.leases.conditions;
+            if previous.sessions().is_empty() {
+                conditions.on_outage_ended(now.monotonic, state.retention.return_grace());
+            } else if previous.sessions().iter().any(|it| !cluster.table.sessions().contains(it)) {
+                conditions.on_renewals_lost(now.monotonic);
+            }
+        }
         self.apply_table(now, Some(&previous), out);
         for (node, message) in std::mem::take(&mut self.cluster.deferred) {
             self.on_peer_message(now, node, message, out);
@@ -419,7 +443,7 @@ impl<'a> Replicator<'a> {
         let previous_version = previous.map_or_else(TableVersion::default, SlotTable::version);
         for slot in changed {
             if self.cluster.released.remove(&slot) {
-                self.replica().drop_slot(slot);
+                self.drop_slot(slot);
             }
             self.takeover().apply_row(now, slot, previous_version, out);
             out.extend(previous.and_then(|it| acks::after_promotion(self.cluster, slot, it)));
@@ -443,6 +467,43 @@ impl<'a> Replicator<'a> {
         }
     }
 
+    /// Sends the latest dates of leases to the session nodes that no stream brings them to.
+    fn announce_lease_dates(&mut self, now: Now, out: &mut Vec<Effect>) {
+        let (cluster, dates) = (&*self.cluster, &mut self.state.leases.dates);
+        let mut by_session = BTreeMap::<_, Vec<_>>::new();
+        for start in dates.take_unannounced(now.monotonic) {
+            let slot = cluster.table.count().slot_of(start);
+            if !cluster.is_local(slot) || !cluster.is_complete_owner(slot) {
+                continue;
+            }
+            let (row, date) = (cluster.table.row(slot), dates.export(start).latest);
+            for session in cluster.table.sessions() {
+                if row.holders().all(|node| node != session.node) {
+                    by_session
+                        .entry((session.node, session.incarnation))
+                        .or_default()
+                        .push((slot, date));
+                }
+            }
+        }
+        for ((node, incarnation), dates) in by_session {
+            let (slot, _) = dates[0];
+            let epoch = cluster.table.row(slot).epoch;
+            out.push(cluster.to_node(
+                node,
+                incarnation,
+                slot,
+                epoch,
+                PeerPayload::LeaseDates(dates),
+            ));
+        }
+    }
+
+    fn drop_slot(&mut self, slot: Slot) {
+        let slot_start = self.cluster.start_of(slot);
+        self.replica().drop_slot(slot, slot_start);
+    }
+
     /// Drops the data of a batch of slots that this node does not need any more.
     fn drop_released_slots(&mut self) {
         let mut cleared = 0;
@@ -451,7 +512,7 @@ impl<'a> Replicator<'a> {
         {
             // Empty slots do not count: in a large cluster, most are empty.
             cleared += usize::from(self.state.datums.in_slot(slot).next().is_some());
-            self.replica().drop_slot(slot);
+            self.drop_slot(slot);
         }
     }
 }

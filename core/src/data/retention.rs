@@ -8,7 +8,7 @@
 //!
 //! | State | The claim | Its timer |
 //! |---|---|---|
-//! | Live | Belongs to a session in the table, or is a persistent instance | None |
+//! | Live | Belongs to a session in the table, or is a persistent instance or a lease | None, or that of the lease |
 //! | Held | Belongs to one of many connections that closed at once | [`protection`] |
 //! | Retained | Belongs to a session that has left the table | [`lost_sessions`] |
 //! | Awaited | Has no session, and the default lifetime | [`comeback`] |
@@ -21,7 +21,6 @@
 //! | Live | Its session removes it | Removed, or held if the list would lose over half of its publishers |
 //! | Live | Its session leaves the table | Retained |
 //! | Any that is listed | The owner loads it from a journal | Awaited, or counting down if it has a lifetime of its own |
-//! | Retained | The timer expires for a listed lease whose TTL is longer | Counting down |
 //! | Held, retained, awaited, counting down | The timer expires | Removed |
 //! | Retained, awaited, counting down | The client [deregisters](deregistration) or replaces it, or its key is [revoked](revocation) | Removed |
 //! | Awaited, counting down | An operator disables the client | Removed |
@@ -165,6 +164,10 @@ impl Retention {
 
     pub(super) fn set_paused(&mut self, is_paused: bool) {
         self.clock = self.clock.with_pause(is_paused);
+    }
+
+    pub(super) fn return_grace(&self) -> Duration {
+        self.return_grace
     }
 
     pub(super) fn awaited_count(&self) -> usize {

@@ -15,6 +15,7 @@ use super::claim_sums::ClaimSums;
 use super::deregistered::RecentDeregistrations;
 use super::history::ShardHistory;
 use super::journal::Journal;
+use super::leases::LeaseTable;
 use super::memory::GrownPublishers;
 use super::outbox::SessionOutbox;
 use super::persistent::PersistentInstances;
@@ -42,6 +43,7 @@ pub(super) struct ShardState {
     pub(super) protection: ListProtection,
     pub(super) retention: Retention,
     pub(super) persistent: PersistentInstances,
+    pub(super) leases: LeaseTable,
     /// `None` unless pushes are stopped.
     pub(super) pinned: Option<Box<PinnedDatums>>,
     /// The number and size of the listed publishers.
@@ -68,6 +70,7 @@ impl ShardState {
             protection: ListProtection::default(),
             retention: Retention::default(),
             persistent: PersistentInstances::default(),
+            leases: LeaseTable::new(seed),
             pinned: None,
             stored: PublisherTotals::default(),
             capacity: ShardCapacity::default(),
@@ -92,7 +95,8 @@ impl ShardState {
         let (empty, empty_name_bytes) = self.empty_datums.totals();
         let services = self.datums.len().saturating_sub(empty) * memory::SERVICE_BYTES;
         let names = self.datums.name_bytes().saturating_sub(empty_name_bytes);
-        services + names + self.stored.record_bytes() + self.stored.list_entry_bytes()
+        let publishers = self.stored.record_bytes() + self.stored.list_entry_bytes();
+        services + names + publishers + self.leases.bytes()
     }
 
     /// Whether exactly this claim is listed, and not merely held.

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_cluster::exchange::{DatumChange, Removal, ToData, ToSession, Token};
+use rollcall_cluster::lease::{
+    LeaseAction, LeaseCall, LeaseCaller, LeaseDate, LeaseTerms, LeaseTimers, Standing,
+};
 use rollcall_protocol::machine::{Instant, Machine, Now};
 use rollcall_protocol::model::lifetime::Registered;
 use rollcall_protocol::model::names::{
@@ -26,6 +29,7 @@ mod claims;
 mod cluster;
 mod disk_failure;
 mod journal;
+mod leases;
 mod lifetimes;
 mod memory;
 mod persistent;
@@ -153,6 +157,22 @@ fn publisher(register_id: &str, version: i64, slot: u32, text: &str) -> Publishe
         registered: Registered(0),
         boxes: Boxes::from_iter([text]),
     }
+}
+
+/// Registers a provider of the service `s`, with a ticket that is never stale.
+fn put_lease(ttl: Duration) -> ToData {
+    let timers = LeaseTimers { unhealthy_after: None, removed_after: ttl, interval_ms: 1_000 };
+    let terms =
+        LeaseTerms { boxes: Boxes::from_text("here"), zone: "z".into(), timers, is_healthy: true };
+    let call = Arc::new(LeaseCall {
+        id: RegisterId::new("p"),
+        unscoped_id: None,
+        caller: LeaseCaller::default(),
+        peer: SocketAddr::from(([10, 0, 0, 1], 4000)),
+        action: LeaseAction::Put(terms),
+    });
+    let standing = Standing::Waiting { ticket: LeaseDate(u64::MAX) };
+    ToData::Lease { data_info_id: id("s"), token: Token(1), call, standing }
 }
 
 fn closed(version: i64, slot: u32) -> Removal {

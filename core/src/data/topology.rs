@@ -26,6 +26,16 @@ pub(super) trait Topology {
     /// The slot of a service. A single node has no slots.
     fn slot_of(&self, data_info_id: &DataInfoId) -> Option<Slot>;
 
+    /// The ring hash at which the slot of a service starts.
+    fn slot_start(&self, _: &DataInfoId) -> u64 {
+        0
+    }
+
+    /// Whether no client can be heard, or no change of a service can take effect because a replica is unreachable.
+    fn is_blocked(&self, _: &DataInfoId, _unreachable: &[NodeId]) -> bool {
+        false
+    }
+
     /// The ownership epoch under which a service changes, if this node owns its slot.
     fn epoch_of(&self, data_info_id: &DataInfoId) -> Option<u64>;
 
@@ -94,6 +104,17 @@ pub(super) trait Topology {
         message: ToSession,
         out: &mut Vec<Effect>,
     );
+
+    /// Sends a message that reveals no change.
+    fn send_at_once(
+        &mut self,
+        slot: Option<Slot>,
+        session: NodeCore,
+        message: ToSession,
+        out: &mut Vec<Effect>,
+    ) {
+        self.send(slot, session, message, out);
+    }
 
     /// Emits an effect. A message about a service goes through `send`.
     fn route(&mut self, effect: Effect, out: &mut Vec<Effect>) {

@@ -12,10 +12,11 @@ use rollcall_protocol::model::version::DatumVersion;
 
 use super::claims::ListChange;
 use super::interests::InterestHandler;
+use super::leases::{LeaseWriter, Write};
 use super::outbox::PendingInterest;
 use super::retention::deregistration::{Deregistration, end_outdated_claims, report_superseded};
 use super::retention::restart::RestartHandler;
-use super::retention::{self, countdowns, expiry, protection};
+use super::retention::{self, expiry, protection};
 use super::topology::Topology;
 use super::{Effect, Event, ShardState, batches, memory, replacement};
 
@@ -38,6 +39,10 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         InterestHandler::new(self.reborrow())
     }
 
+    pub(super) fn leases(&mut self) -> LeaseWriter<'_, T> {
+        LeaseWriter(self.reborrow())
+    }
+
     pub(super) fn restart(&mut self) -> RestartHandler<'_, T> {
         RestartHandler::new(self.reborrow())
     }
@@ -50,8 +55,15 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 self.state.journal.on_done(now, queue, result, buffer, out);
                 self.release_written(out);
             }
-            Event::Expel(clients) => self.restart().expel(now, &clients),
-            Event::Revoke(change) => retention::revocation::revoke(self, now, &change, &|_| true),
+            Event::Expel(clients) => {
+                self.restart().expel(now, &clients);
+                self.leases().expel(now, &clients);
+            }
+            Event::BlockLeases(clients) => self.leases().block(clients),
+            Event::Revoke(change) => {
+                retention::revocation::revoke(self, now, &change, &|_| true);
+                self.leases().revoke(now, &change);
+            }
             Event::RevokeMissed(change, at_ms) => {
                 retention::revocation::revoke_missed(self, now, &change, at_ms)
             }
@@ -98,7 +110,11 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 let done = ToSession::BatchDone { data_info_id, token, verdict };
                 return self.topology.send(slot, session, done, out);
             }
-            // The check of a listed lease costs no replication and no journal record.
+            ToData::Lease { data_info_id, token, call, standing } => {
+                let write = Write { session, service: &data_info_id, call: &call, standing };
+                return self.leases().on_call(now, token, write, out);
+            }
+            // The check of a listed instance costs no replication and no journal record.
             ToData::Put { data_info_id, publisher, token }
                 if publisher.holder.connect_id.is_virtual()
                     && self.state.is_listed(&data_info_id, &publisher) =>
@@ -150,21 +166,9 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             report_superseded(self, (service, id), removal.precedence, session, out);
         }
         let deregistration = Deregistration::of(service, id, removal, cause);
-        if let Some(deregistration) = &deregistration {
-            deregistration.report_homeless_lease(self, session, out);
-        }
-        let is_lease_end = T::IS_CLUSTER
-            && is_virtual
-            && !removal.holder.connect_id.is_grpc()
-            && !removal.may_return
-            && cause != Cause::Moved;
-        let lease = is_lease_end.then(|| (service.clone(), id.clone()));
         let forbidden = self.remove(now, data_info_id, register_id, removal, cause);
         if let Some(deregistration) = deregistration {
             deregistration.end_older_claims(self, now, session, out);
-        }
-        if let Some((service, id)) = lease {
-            countdowns::on_lease_ended(self, now, &service, &id, session);
         }
         forbidden.map(Denial::Removed).or(no_room)
     }
@@ -204,8 +208,13 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         let check_capacity = !is_resync && !IS_ADMITTED;
         if T::IS_CLUSTER
             && check_capacity
-            && let Err(bound) =
-                memory::check_room(self.state, self.topology, &data_info_id, &publisher)
+            && let Err(bound) = memory::check_room(
+                self.state,
+                self.topology,
+                &data_info_id,
+                &publisher,
+                publisher.holder.node,
+            )
         {
             return Some(Denial::NoRoom(bound));
         }
@@ -213,15 +222,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         self.topology.mark_dirty(&data_info_id, Some(register_id));
         let history = &mut self.state.history;
         let cause = history.take_cause(now, HintKind::Update, &data_info_id, register_id);
-        let mut tombstone = self.state.tombstones.find(&data_info_id, register_id);
-        if T::IS_CLUSTER
-            && is_resync
-            && let Some(removals) = &self.state.replayed_removals
-        {
-            let removed = removals.find(&data_info_id, register_id);
-            tombstone =
-                tombstone.max(removed.filter(|it| it.is_later_version_of(publisher.precedence)));
-        }
+        let tombstone = self.tombstone_for(&data_info_id, &publisher, is_resync);
         let datum = self.state.datums.get_for_write(&data_info_id, true);
         if check_capacity
             && let Err(bound) =
@@ -260,6 +261,24 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             end_outdated_claims(self, now, &data_info_id, &publisher, out);
         }
         refused.map(Denial::Removed)
+    }
+
+    /// The removal that a claim must follow.
+    #[inline]
+    fn tombstone_for(
+        &self,
+        service: &DataInfoId,
+        claim: &Publisher,
+        is_resync: bool,
+    ) -> Option<Precedence> {
+        let tombstone = self.state.tombstones.find(service, &claim.register_id);
+        match self.state.replayed_removals.as_ref().filter(|_| T::IS_CLUSTER && is_resync) {
+            Some(removals) => {
+                let removed = removals.find(service, &claim.register_id);
+                tombstone.max(removed.filter(|it| it.is_later_version_of(claim.precedence)))
+            }
+            None => tombstone,
+        }
     }
 
     /// Drops the successor from a removal if there is no room for it, and returns the reason.
@@ -445,6 +464,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         self.restart().release_withheld(now);
         expiry::expire_awaited(self, now, out);
         protection::end_holds(self, now);
+        self.leases().on_timeout(now);
         self.restart().renew_uncertain(now);
         self.flush(now, out);
     }

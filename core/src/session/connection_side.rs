@@ -389,7 +389,6 @@ impl ConnectionSide {
         if !context.is_local(home) {
             self.credits.refund(home, origin.credit.into());
         }
-        // The check of a lease is not counted, and is answered only if it had to register.
         self.progress.finished = self.progress.started.min(self.progress.finished + 1);
     }
 

@@ -19,8 +19,10 @@ pub(super) struct SessionContext {
     pub(super) options: SessionOptions,
     /// This core's replica of the operator settings.
     pub(super) meta: MetaState,
-    /// The node is cut off from its cluster.
+    /// The node lacks a data node that no leader can replace.
     pub(super) is_isolated: bool,
+    /// Other session nodes may be up meanwhile.
+    pub(super) is_cut_off: bool,
     pub(super) stats: Stats,
 }
 

@@ -7,7 +7,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rollcall_cluster::history::{Cause, CauseHint};
+use rollcall_cluster::history::Cause;
+use rollcall_cluster::lease::LeaseDate;
+use rollcall_cluster::slots::Slot;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
@@ -18,7 +20,7 @@ use rollcall_protocol::model::version::DatumVersion;
 use super::refusal::RefusalReason;
 use super::response::ReplyTo;
 use crate::access::Revocation;
-use crate::leases::Listing;
+use crate::leases::{LeaseAttempt, LeaseResult};
 
 pub use crate::query::topic::Projection;
 
@@ -104,8 +106,8 @@ pub enum BarrierKind {
     Lookup(Box<ListLookup>),
     /// The owner has a change from another node, which this node is about to acknowledge.
     Write,
-    /// Its result is the listed registration with this id, as it was published.
-    Listing(Box<RegisterId>),
+    /// A request about a lease. Later reads include its effect.
+    Lease(Box<LeaseAttempt>),
 }
 
 /// What a read asks for.
@@ -179,8 +181,8 @@ pub enum BarrierResult {
     PushesStopped,
     /// The result of a lookup by a client whose pushes are stopped.
     Pinned(Box<PinnedList>),
-    /// The result of [`BarrierKind::Listing`].
-    Listed(Listing),
+    /// The result of [`BarrierKind::Lease`].
+    Lease(Box<LeaseResult>),
 }
 
 /// A gRPC call that replaces its connection's instances of a service.
@@ -195,15 +197,6 @@ pub struct BatchCall {
     pub dropped: Vec<(RegisterId, Cause)>,
 }
 
-/// The results of requests that only virtual connections make.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum VirtualOutcome {
-    /// The owner has the batch.
-    BatchStored,
-    /// A deregistration without a claim has ended a lease that only the owner had.
-    LeaseEndedAtOwner,
-}
-
 /// A message to the home core. A request holds credit of this pair of cores until it is answered.
 #[derive(Debug)]
 pub enum ToHome {
@@ -215,8 +208,6 @@ pub enum ToHome {
         /// The publisher record.
         publisher: Arc<Publisher>,
     },
-    /// Like [`Self::Register`] if a lease is not listed. Otherwise only the credit is returned.
-    CheckLease(RequestOrigin, DataInfoId, Arc<Publisher>),
     /// A client replaces its instances of a service.
     Batch(Box<BatchCall>),
     /// A client unregisters a publisher, whichever connection holds it.
@@ -241,8 +232,8 @@ pub enum ToHome {
     },
     /// A barrier. It holds no credit; the calls of the sender's clients bound it.
     Barrier(Barrier),
-    /// The cause of the registration that follows.
-    Cause(DataInfoId, CauseHint),
+    /// The latest dates of leases in the receiver's slots, from an owner's announcement.
+    LeaseDates(Vec<(Slot, LeaseDate)>),
     /// The provider has asked for the withdrawal that follows, so its overrides end.
     Deregistering {
         connect_id: ConnectId,
@@ -330,11 +321,11 @@ pub enum ToSocket {
         /// The effect on the publisher count, or the refusal.
         outcome: Result<CountChange, Box<ServiceRefusal>>,
     },
-    /// The result of a request of a virtual connection. Returns the request's credit.
+    /// The result of a batch. Returns the request's credit.
     Answered {
         origin: RequestOrigin,
         /// The result, or the refusal.
-        outcome: Result<VirtualOutcome, Box<ServiceRefusal>>,
+        outcome: Result<(), Box<ServiceRefusal>>,
     },
     /// A batch has changed the number of a connection's publishers.
     PublishersCounted {

@@ -42,8 +42,6 @@ pub enum Event {
         reply_to: ReplyTo,
         request: ClientRequest,
     },
-    /// A front end explains the registration that it submits next.
-    Cause(DataInfoId, CauseHint),
     /// A client responded to a push.
     Acknowledged {
         connect_id: ConnectId,
@@ -208,6 +206,8 @@ pub enum Effect {
     /// Make this core's shard drop the publishers of these clients that it recovered after a
     /// restart.
     Expel(ClientSelector),
+    /// Tell this core's shard all the clients that may not publish.
+    BlockLeases(ClientSelector),
     /// Make this core's shard drop the publishers that have no session and have lost their
     /// permission.
     Revoke(KeyChange),

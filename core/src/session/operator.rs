@@ -228,6 +228,7 @@ impl Session {
             }
             meta::Effect::BlacklistChanged => {
                 self.enforce_blacklist(now, out);
+                self.block_leases(out);
                 self.renew_empty_lists(now, out);
                 let blacklist = self.context.meta.blacklist();
                 let publishers = previous.publishers.difference(&blacklist.publishers);
@@ -242,6 +243,7 @@ impl Session {
                 either.add(subscribers.clone());
                 self.report_dropped(&either, out);
                 self.drop_publishers(now, &publishers, out);
+                self.block_leases(out);
                 if !subscribers.is_empty() {
                     self.block_subscribers(now, &subscribers, out);
                     self.renew_empty_lists(now, out);
@@ -251,8 +253,16 @@ impl Session {
                 // The clients may reconnect to this node with the empty lists of another.
                 self.next_empty_version(now, out);
                 self.enable(clients, out);
+                self.block_leases(out);
             }
         }
+    }
+
+    fn block_leases(&self, out: &mut Vec<Effect>) {
+        let meta = &self.context.meta;
+        let off = meta.clients_off().filter(|off| off.client.publishers).map(|off| off.client.ip);
+        let blocked = meta.blacklist().publishers.iter().copied().chain(off);
+        out.push(Effect::BlockLeases(ClientSelector::by_addresses(blocked)));
     }
 
     /// Closes the connections of unblocked clients, so that they reconnect and register again.
@@ -335,7 +345,6 @@ impl Session {
             .map(|it| (it.connect_id, it.homes()))
             .collect();
         for (connect_id, homes) in connections {
-            self.connection_side.disable(connect_id);
             for home in homes {
                 let clients = Arc::clone(&shared);
                 self.send_to_home(now, home, ToHome::DropPublishers { connect_id, clients }, out);

@@ -47,8 +47,6 @@ pub enum ClientRequest {
         /// The published strings. `None` unregisters the publisher.
         boxes: Option<Boxes>,
     },
-    /// Publishes a lease again if it is not listed. The request may get no response.
-    CheckLease(RegistrationInfo, Boxes),
     /// Replaces the connection's instances of a service. Each instance has its own id and zone.
     Batch(RegistrationInfo, Box<BatchRequest>),
     /// Withdraws this connection's claim on a registration id. Claims of other connections stay.
@@ -238,7 +236,6 @@ impl ClientRequest {
     pub fn data_info_id(&self) -> Option<&DataInfoId> {
         match self {
             Self::Publisher { info, .. }
-            | Self::CheckLease(info, _)
             | Self::Batch(info, _)
             | Self::Withdraw(info, _)
             | Self::Deregister(info)

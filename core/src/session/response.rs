@@ -10,7 +10,6 @@ use rollcall_protocol::sofa::{
     PushResult, RegisterResponse, register_response, result, sync_config_response,
 };
 
-use super::core_message::VirtualOutcome;
 use super::introduction::Introduction;
 use super::refusal::RefusedRegistration;
 
@@ -76,8 +75,8 @@ pub enum ClientResponse {
     },
     /// The registration was refused.
     Refused(Box<RefusedRegistration>),
-    /// A result that no Bolt request has.
-    Virtual(VirtualOutcome),
+    /// The owner has the batch of a gRPC client.
+    BatchStored,
     /// The data centers whose lists the client may use.
     SyncConfig {
         /// The names that pushes carry, the local data center first.
@@ -158,7 +157,7 @@ impl ClientResponse {
             Self::Introduction(it) => {
                 write(reply_to, sync_config_response::CLASS, out, |out| it.encode(out))
             }
-            Self::Virtual(_) => {}
+            Self::BatchStored => {}
             Self::Cancelled => write_result(reply_to, true, None, out),
             Self::CancelRejected(reason) => write_result(reply_to, false, Some(reason), out),
         }

@@ -12,14 +12,15 @@ mod copy_reads;
 mod degraded;
 mod failover;
 mod interests;
+mod lease_outbox;
+mod leases;
 mod list_requests;
 mod list_source;
-mod listings;
 mod overrides;
 mod pinned;
 mod prefetch;
 mod publishing;
-mod queries;
+pub(super) mod queries;
 mod reads;
 mod refreshes;
 mod registrations;
@@ -72,7 +73,6 @@ impl ServiceHandler<'_> {
             ToHome::Register { origin, data_info_id, publisher } => {
                 self.on_register(origin, data_info_id, publisher)
             }
-            ToHome::CheckLease(origin, id, lease) => self.on_lease_check(origin, id, lease),
             ToHome::Batch(call) => self.on_batch(*call),
             ToHome::Unregister { origin, data_info_id, register_id, precedence } => {
                 self.on_unregister(origin, data_info_id, register_id, precedence)
@@ -81,7 +81,7 @@ impl ServiceHandler<'_> {
                 self.on_withdraw(origin, data_info_id, register_id, cause)
             }
             ToHome::Barrier(barrier) => self.on_barrier(core, barrier),
-            ToHome::Cause(service, hint) => self.send_cause(&service, hint),
+            ToHome::LeaseDates(dates) => self.on_lease_dates(dates),
             ToHome::Deregistering { connect_id, data_info_id, register_id } => {
                 self.on_deregistering(connect_id, &data_info_id, &register_id)
             }
@@ -130,6 +130,9 @@ impl ServiceHandler<'_> {
             }
             ToSession::BatchDone { data_info_id, token, verdict } => {
                 return self.on_batch_done(&data_info_id, token, *verdict);
+            }
+            ToSession::LeaseDone { token, response } => {
+                return self.on_lease_done(token, *response);
             }
             ToSession::Report(report) => return self.on_report(*report),
             ToSession::Notice { data_info_id, from, to, changes } => {
@@ -294,6 +297,8 @@ impl ServiceHandler<'_> {
             interests: &mut side.interests,
             registration_actions: &mut side.registration_actions,
             interest_actions: &mut side.interest_actions,
+            outbox: &mut side.leases.outbox,
+            is_cut_off: self.context.is_cut_off,
         };
         handler.handle_timeout();
         for (id, wanted) in std::mem::take(&mut self.side.degraded.wanted_copies) {
@@ -310,6 +315,7 @@ impl ServiceHandler<'_> {
             }
         }
         self.perform_registration_actions();
+        self.answer_visible_leases();
         self.perform_interest_actions(None);
     }
 
@@ -335,6 +341,7 @@ impl ServiceHandler<'_> {
                 self.side.pinned.on_copy(*list)
             }
             Some(PeerInput::Copy(list)) => self.side.copy_reads.arrived.push(*list),
+            Some(PeerInput::LeaseDates(dates)) => self.on_lease_dates(dates),
             None => {}
         }
     }
@@ -345,6 +352,7 @@ impl ServiceHandler<'_> {
             self.repeat_requests(&resynced);
         }
         self.handle_overdue_batches();
+        self.handle_lease_timeouts();
         let side = &mut *self.side;
         let is_degraded = |id: &DataInfoId| side.degraded.slots.contains(id);
         let resend_after =
@@ -387,6 +395,7 @@ impl ServiceHandler<'_> {
             context: self.context,
             registrations: &self.side.registrations,
             interests: &self.side.interests,
+            outbox: &self.side.leases.outbox,
             out: self.out,
         })
     }
@@ -437,7 +446,18 @@ impl ServiceHandler<'_> {
     /// Starts to serve the slots that have become degraded, and returns those that have healed.
     fn update_degraded_slots(&mut self) -> BTreeSet<Slot> {
         let (side, identity) = (&mut *self.side, &self.context.identity);
-        side.degraded.update_slots(identity, &mut side.registrations, &side.interests)
+        let changes =
+            side.degraded.update_slots(identity, &mut side.registrations, &side.interests);
+        if !changes.degraded.is_empty() {
+            let confirmed = side.leases.outbox.confirmed();
+            for ((service, call), version) in confirmed {
+                if changes.degraded.contains(&identity.slot(service)) {
+                    side.degraded.on_lease_confirmed(self.now, service, call, version);
+                }
+            }
+            self.interrupt_lease_writes();
+        }
+        changes.healed
     }
 
     /// Sends what follows the resync in the streams of these slots: the unconfirmed changes, then
@@ -473,6 +493,7 @@ impl ServiceHandler<'_> {
         for message in self.side.registrations.batches.resend(is_selected) {
             self.send_to_owner(message);
         }
+        self.repeat_lease_calls(slots);
     }
 
     fn perform_registration_actions(&mut self) {
@@ -528,7 +549,7 @@ impl ServiceHandler<'_> {
     fn send_to_owner(&mut self, message: ToData) {
         if self.side.degraded.slots.contains(message.data_info_id()) {
             // The message is still sent, because the owner may be able to store it.
-            self.side.degraded.on_request(&message, &mut self.side.registrations);
+            self.side.degraded.on_request(&message);
         }
         if self.side.registrations.batches.holds_back(&message) {
             return;

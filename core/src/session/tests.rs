@@ -11,7 +11,6 @@ mod flow_control;
 mod groups;
 mod history;
 mod interests;
-mod leases;
 mod memory;
 mod node;
 mod operators;

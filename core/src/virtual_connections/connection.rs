@@ -14,7 +14,6 @@ use super::polls::PolledSubscriptions;
 use super::repeats::PushRepeats;
 use super::revocation::Reregistration;
 use crate::access::{GrantTable, Protocol};
-use crate::leases::LeaseClient;
 use crate::session::Event;
 
 /// A subscription of a connection. Its id is unique only within its service.
@@ -31,8 +30,6 @@ pub enum ClientKind {
     Watch,
     /// The DNS cache.
     Cache,
-    /// The leases of one subject.
-    Lease(Box<LeaseClient>),
 }
 
 impl ClientKind {
@@ -40,8 +37,7 @@ impl ClientKind {
         match self {
             Self::Grpc => Protocol::NacosGrpc,
             Self::Watch => Protocol::V1,
-            Self::Lease(client) if client.is_provider() => Protocol::V1,
-            Self::Poller | Self::Lease(_) => Protocol::NacosHttp,
+            Self::Poller => Protocol::NacosHttp,
             Self::Cache => Protocol::Dns,
         }
     }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use rollcall_protocol::model::closing::SocketEndedBy;
-use rollcall_protocol::model::names::{ConnectId, CoreId, NodeId, RegisterId};
+use rollcall_protocol::model::names::{ConnectId, RegisterId};
 use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::refusal::Refusal;
 
@@ -85,13 +85,4 @@ pub enum ConnectionChange {
     Opened(ConnectId, SocketAddr, SocketAddr),
     /// A connection has ended.
     Closed(ConnectId, SocketEndedBy),
-}
-
-/// Where a lease message goes.
-#[derive(Clone, Copy, Debug)]
-pub enum LeaseRoute {
-    /// A core of this node.
-    Core(CoreId),
-    /// Another node.
-    Node(NodeId),
 }

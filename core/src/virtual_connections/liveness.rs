@@ -13,8 +13,20 @@ use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::{ClientKind, TableEffect, TableHost, VirtualConnections};
-use crate::leases::LeaseEvent;
 use crate::limits;
+
+/// A core's view of its node and the other session nodes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ClusterView {
+    /// The number of data cores of this node.
+    pub cores: u16,
+    /// The node has a slot table with session nodes.
+    pub is_cluster: bool,
+    /// It reaches another one of those.
+    pub has_peers: bool,
+    /// It is isolated, and lacks one of those.
+    pub is_isolated: bool,
+}
 
 /// What has happened to this core and its node.
 #[derive(Debug, Default)]
@@ -26,9 +38,16 @@ pub(super) struct NodeCondition {
     refuses_connections_until: Instant,
     /// The node is isolated, and other session nodes may be up.
     pub(super) is_cut_off: bool,
+    /// When that has last begun.
+    cut_off_at: Instant,
 }
 
 impl NodeCondition {
+    /// Whether an unchanged registration of a known instance is refused like a heartbeat, because the other nodes would miss it.
+    pub(super) fn sends_on(&self, now: Instant) -> bool {
+        self.is_cut_off && now < self.cut_off_at + limits::LEASE_SEND_ON_TIME
+    }
+
     /// Whether a client that disconnects now may have timed out because of a stall.
     pub(super) fn has_stalled(&self, now: Instant) -> bool {
         self.stalled_at.is_some_and(|at| now < at + limits::CATCH_UP_MAX)
@@ -62,7 +81,7 @@ impl<H: TableHost> VirtualConnections<H> {
     /// Whether this node may have been removed during a stall, and has had no time to learn of that.
     pub(super) fn may_be_deposed(&self) -> bool {
         let is_recent = |at| self.now.monotonic.since(at) < limits::READ_BARRIER_TIMEOUT / 2;
-        self.condition.stalled_at.is_some_and(is_recent) && self.homes().peers().next().is_some()
+        self.condition.stalled_at.is_some_and(is_recent) && self.cluster.has_peers
     }
 
     /// Records that a gRPC client has sent something.
@@ -109,7 +128,6 @@ impl<H: TableHost> VirtualConnections<H> {
                 connection.predates_stall = connection.kind == ClientKind::Grpc;
             }
         }
-        self.on_lease_event(LeaseEvent::Stalled);
     }
 
     /// Records how long the input of gRPC clients waits to be read. The answer to a probe gets that much longer.
@@ -121,7 +139,6 @@ impl<H: TableHost> VirtualConnections<H> {
     pub fn ask_to_move(&mut self, refusal: Duration) {
         self.condition.refuses_connections_until = self.now.monotonic + refusal;
         self.condition.asked_to_move_at = Some(self.now.monotonic);
-        self.on_lease_event(LeaseEvent::AskedToMove);
     }
 
     /// Whether a new connection must be closed at once. Its client may come from another node that is cut off, and
@@ -139,13 +156,18 @@ impl<H: TableHost> VirtualConnections<H> {
 
     /// Records whether the node is isolated while other session nodes may be up.
     pub fn set_cut_off(&mut self, is_cut_off: bool) {
-        self.condition.is_cut_off = is_cut_off;
-        self.on_lease_event(LeaseEvent::CutOff(is_cut_off));
+        if !std::mem::replace(&mut self.condition.is_cut_off, is_cut_off) {
+            self.condition.cut_off_at = self.now.monotonic;
+        }
     }
 
-    /// Takes over no more leases, because the node is shutting down.
-    pub fn stop(&mut self) {
-        self.on_lease_event(LeaseEvent::Stopping);
+    /// What the front ends know of the cluster.
+    pub fn cluster(&self) -> ClusterView {
+        self.cluster
+    }
+
+    pub fn set_cluster(&mut self, cluster: ClusterView) {
+        self.cluster = cluster;
     }
 
     /// Refuses a repeated request while clients are asked to move.

@@ -55,7 +55,7 @@ impl<H: TableHost> VirtualConnections<H> {
         self.connections.get(id).is_some_and(|it| match it.kind {
             ClientKind::Grpc => false,
             ClientKind::Poller => it.peer.port() == 0,
-            ClientKind::Watch | ClientKind::Cache | ClientKind::Lease(_) => true,
+            ClientKind::Watch | ClientKind::Cache => true,
         })
     }
 }

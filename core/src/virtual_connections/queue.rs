@@ -11,11 +11,9 @@ use crate::session::Event;
 const EVENTS_PER_TURN: usize = 256;
 
 impl<H: TableHost> VirtualConnections<H> {
-    /// Whether there is nothing for [`Self::feed`] or [`Self::take_lease_messages`].
+    /// Whether there is nothing for [`Self::feed`].
     pub fn is_idle(&self) -> bool {
-        self.connections.ready.is_empty()
-            && self.barriers.is_empty()
-            && self.leases.outgoing.is_empty()
+        self.connections.ready.is_empty() && self.barriers.is_empty()
     }
 
     /// Gives each connection that has events one turn. `stamp` orders the node's new connections.

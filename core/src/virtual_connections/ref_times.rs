@@ -115,7 +115,7 @@ impl<H: TableHost> VirtualConnections<H> {
         if version.is_degraded() || self.condition.is_cut_off || self.may_be_deposed() {
             return None;
         }
-        let has_peers = self.homes().peers().next().is_some();
+        let has_peers = self.cluster.has_peers;
         let clock = &mut self.list_clock;
         Some(match has_peers || clock.correction_ms != 0 {
             true => clock.corrected_ms(self.now),

@@ -1,6 +1,6 @@
 //! Sends registrations and their removals to the session, and routes each result to what waits for it.
 
-use rollcall_cluster::history::{Cause, CauseHint};
+use rollcall_cluster::history::Cause;
 use rollcall_meta_core::auth::Permission;
 use rollcall_protocol::model::boxes::Boxes;
 use rollcall_protocol::model::lifetime::Lifetime;
@@ -8,12 +8,12 @@ use rollcall_protocol::model::names::{ClientClass, ConnectId, DataInfoId, Name, 
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::batches::SentBatch;
+use super::leases::PendingLease;
 use super::writes::Publication;
 use super::{Reply, TableHost, VirtualConnections};
 use crate::access::{Grant, GrantTable, HeldRegistration, ListFormat, check_name};
-use crate::leases::{LeaseEffect, LeaseReply};
 use crate::limits::{self, ClientTimes};
-use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, VirtualOutcome};
+use crate::session::core_message::{Barrier, BarrierKind, BarrierResult};
 use crate::session::request::{ClientRequest, RegistrationInfo};
 use crate::session::response::{ClientResponse, ReplyTo};
 use crate::session::{Event, RefusalReason};
@@ -31,12 +31,8 @@ pub(super) enum Pending<C> {
     Write(usize, Option<Publication>),
     /// A write call that involves several instances.
     Batch(Box<SentBatch>),
-    /// The lease machine's publish or lookup with this number.
-    Lease(u64),
-    /// The responses to the deregistration of a lease.
-    LeaseEnd(Vec<LeaseEffect>),
-    /// The deregistration of a lease that no session node holds. Its owner may still list it.
-    HomelessLeaseEnd(C),
+    /// A request about a lease.
+    Lease(Box<PendingLease<C>>),
 }
 
 impl<H: TableHost> VirtualConnections<H> {
@@ -54,7 +50,7 @@ impl<H: TableHost> VirtualConnections<H> {
             BarrierResult::UnconfirmedFloor(version) => (version, false),
             BarrierResult::ListReady => return self.ask_again(number),
             BarrierResult::LookedUp(list) => return self.on_looked_up(number, list),
-            BarrierResult::Listed(listing) => return self.on_listing(number, listing),
+            BarrierResult::Lease(result) => return self.on_lease_result(number, *result),
             BarrierResult::PushesStopped => return self.on_pushes_stopped(number),
             BarrierResult::Pinned(list) => return self.on_pinned(number, *list),
         };
@@ -66,10 +62,6 @@ impl<H: TableHost> VirtualConnections<H> {
     }
 
     pub(super) fn on_response(&mut self, id: ConnectId, number: u32, response: ClientResponse) {
-        let special = match response {
-            ClientResponse::Virtual(outcome) => Some(outcome),
-            _ => None,
-        };
         let outcome = match response {
             ClientResponse::Refused(refused) => Err(refused.refusal),
             _ => Ok(()),
@@ -90,11 +82,6 @@ impl<H: TableHost> VirtualConnections<H> {
             }
         }
         match pending {
-            Some(Pending::HomelessLeaseEnd(call))
-                if special == Some(VirtualOutcome::LeaseEndedAtOwner) =>
-            {
-                self.respond(call, Ok(Reply::Lease(LeaseReply::Ended)))
-            }
             Some(pending) => self.complete(id, number, pending, outcome),
             None => self.on_subscribed(number, outcome),
         }
@@ -129,14 +116,8 @@ impl<H: TableHost> VirtualConnections<H> {
                 self.on_written(id, number, call, publication, outcome)
             }
             Pending::Batch(batch) => self.on_batch_answered(number, *batch, outcome),
-            Pending::Lease(publish) => self.on_lease_published(id, publish, outcome),
-            Pending::LeaseEnd(responses) => self.perform_lease_effects(responses),
-            Pending::HomelessLeaseEnd(call) => self.complete(
-                id,
-                number,
-                Pending::Call(call, Reply::Lease(LeaseReply::Unknown)),
-                outcome,
-            ),
+            // Its result is that of a barrier.
+            Pending::Lease(_) => {}
         }
     }
 
@@ -168,32 +149,6 @@ impl<H: TableHost> VirtualConnections<H> {
             let (info, boxes) = (RegistrationInfo { timestamp, ..info }, Boxes::from_text(text));
             ClientRequest::Publisher { info, boxes: Some(boxes) }
         })
-    }
-
-    /// Gives the history the cause of the next publish of an instance, unless its client asks for it.
-    pub(super) fn explain_publish(
-        &mut self,
-        id: ConnectId,
-        grant: &Grant,
-        name: &RegisterId,
-        cause: Cause,
-    ) {
-        if cause != Cause::Registered {
-            let hint = CauseHint::for_update(grant.service(), &grant.scope(name), cause);
-            self.connections.send(id, Event::Cause(grant.service().clone(), hint));
-        }
-    }
-
-    /// Removes an instance, if the connection has it.
-    pub(super) fn remove(
-        &mut self,
-        id: ConnectId,
-        grant: &Grant,
-        name: &RegisterId,
-        cause: Cause,
-    ) -> Option<u32> {
-        let held = self.connections.open_mut(id)?.grants.remove_publisher(grant, name)?;
-        self.withdraw(id, held, cause).ok()
     }
 
     /// Ends the grace period of an instance that its client has registered on a lost connection.

@@ -1,4 +1,4 @@
-//! Applies a change of the access keys to the connections and leases.
+//! Applies a change of the access keys to the connections.
 //!
 //! A gRPC client cannot be notified that a registration has ended, and some SDKs never repeat one that
 //! was denied. They all register again after a reconnect. So a connection is closed when it has
@@ -66,13 +66,12 @@ impl<H: TableHost> VirtualConnections<H> {
         self.connections.get(id).into_iter().flat_map(|it| it.grants.held())
     }
 
-    /// Ends the registrations, subscriptions and leases that these keys do not allow.
+    /// Ends the registrations and subscriptions that these keys do not allow.
     pub fn set_guard(&mut self, guard: Guard) {
         self.options.guard = guard;
         for id in Vec::from_iter(self.connection_ids()) {
             self.revoke(id);
         }
-        self.end_denied_leases();
     }
 
     /// Records that a connection holds the key `login`, which then covers what it has registered

@@ -11,15 +11,14 @@ mod updates;
 use std::time::Duration;
 
 use rollcall_meta_core::auth::Permission;
-use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeId};
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
 use rollcall_protocol::model::publisher::Precedence;
 use rollcall_protocol::nacos::{Instance, InstanceFilter, ref_time, service_info};
 
 use super::*;
 use crate::access::{Caller, Grant, Protocol};
 use crate::engine::tests::fixture::{TestEngine, TestSetup, run_engine};
-use crate::leases::homes::{HomeCandidate, Homes};
-use crate::leases::{LeaseEvent, LeaseReply, LeaseRequest};
+use crate::leases::{LeaseReply, LeaseRequest};
 use crate::session::RefusalReason;
 use crate::session::core_message::BarrierResult;
 
@@ -35,6 +34,10 @@ impl TableHost for Host {
 
     fn admit(&self, _: Option<IpAddr>, _: bool) -> Result<(), String> {
         Ok(())
+    }
+
+    fn is_waiting(&self, _: &Self::Call) -> bool {
+        true
     }
 
     fn has_room_for_response(&self, _: ConnectId) -> bool {
@@ -344,13 +347,11 @@ fn a_deregistration_on_a_new_connection_ends_a_grace_period_but_no_live_registra
 }
 
 #[test]
-fn a_deregistration_ends_the_grace_period_of_a_lease_that_its_node_has_lost() {
+fn a_deregistration_over_http_ends_the_grace_period_of_a_connection() {
     let mut node = Node::new();
-    let service = || read("a").service().clone();
-    node.table.lease(&caller(), LeaseRequest::put_instance(service(), &instance("x")), "put");
-    assert_eq!(node.run(50), ["put"]);
-    let of_lease = node.table.connection_ids().next().unwrap();
-    node.table.close(of_lease, SocketEndedBy::Operator);
+    let (service, lost) = (|| read("a").service().clone(), node.provider("x"));
+    node.table.on_closed(lost, SocketEndedBy::Operator);
+    node.run(50);
 
     node.table.lease(&caller(), LeaseRequest::end_instance(service(), &instance("x")), "end");
 
@@ -501,17 +502,8 @@ fn after_a_stall_a_query_waits_only_in_a_cluster() {
     node.table.query(id, &read("a"), all(), "alone");
     assert_eq!(node.run(50), ["alone [x]"]);
 
-    let peer = HomeCandidate {
-        node: NodeId(9),
-        incarnation: Incarnation(1),
-        is_stopping: false,
-        is_unreachable: false,
-    };
-    node.table.on_lease_event(LeaseEvent::Homes(Homes::new(
-        node.table.homes().me(),
-        1,
-        vec![peer],
-    )));
+    let cluster = ClusterView { cores: 1, is_cluster: true, has_peers: true, is_isolated: false };
+    node.table.set_cluster(cluster);
     node.table.query(id, &read("a"), all(), "member");
 
     assert!(node.run(900).is_empty());

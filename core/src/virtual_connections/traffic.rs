@@ -6,7 +6,7 @@ use rollcall_cluster::stats::Stats;
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::model::traffic::ClientTraffic;
 
-use super::{ClientKind, TableHost, VirtualConnections};
+use super::{TableHost, VirtualConnections};
 use crate::access::Protocol;
 
 impl<H: TableHost> VirtualConnections<H> {
@@ -19,11 +19,7 @@ impl<H: TableHost> VirtualConnections<H> {
 
     /// The traffic of an HTTP client. The gRPC and DNS front ends count their own.
     pub fn traffic_of(&self, id: ConnectId) -> Option<ClientTraffic> {
-        let connection = self.connections.get(id)?;
-        Some(match &connection.kind {
-            ClientKind::Lease(client) => self.leases.machine.traffic_of(client),
-            _ => connection.traffic,
-        })
+        Some(self.connections.get(id)?.traffic)
     }
 
     /// The protocol of a connection's client.

@@ -6,8 +6,7 @@ use std::collections::BTreeSet;
 use rollcall_cluster::admission::{AdmissionDecision, TurnConditions};
 use rollcall_cluster::load::{CoreLoadMeter, LoadSigns};
 
-use super::{CoreReport, CoreSample, WorkerHost, table, turn_time};
-use crate::leases::LeaseEvent;
+use super::{CoreReport, CoreSample, WorkerHost, turn_time};
 use crate::limits;
 
 /// The event loop's side of admission control.
@@ -91,7 +90,6 @@ impl<R> AdmissionDriver<R> {
     pub(super) fn on_cluster_load(&mut self, host: &mut impl WorkerHost, load: LoadSigns) {
         self.has_slow_node = load.is_slow;
         host.engine_mut().set_cluster_load(load);
-        table::on_lease_event(host, LeaseEvent::ClusterLoad(load));
     }
 
     /// Answers the control executor's probe.
@@ -107,9 +105,14 @@ impl<R> AdmissionDriver<R> {
         let silent = Vec::from_iter(sample.peers.iter().copied().filter(|it| !active.contains(it)));
         self.has_silent_peer = !silent.is_empty();
         host.engine_mut().set_silent_peers(silent);
-        let links = sample.silences.clone();
-        table::on_lease_event(host, LeaseEvent::Probed { links, http_lag: sample.http_lag });
         let load = self.load_signs(host, &sample);
+        // A lack of CPU delays the removal of a silent node, and renewals may go to that node meanwhile.
+        let is_failover_delayed = self.has_slow_node
+            && sample.silences.iter().any(|link| link.silent_for >= limits::LEASE_LINK_SILENCE_MAX);
+        if load.delays_heartbeats || is_failover_delayed {
+            let now = host.engine().now().monotonic;
+            host.engine_mut().data_mut().on_renewals_delayed(now);
+        }
         if load.is_any() {
             host.report(CoreReport::Load(load));
         }
@@ -123,11 +126,12 @@ impl<R> AdmissionDriver<R> {
     }
 
     /// This core's signs of overload since the last probe.
-    fn load_signs(&mut self, host: &impl WorkerHost, sample: &CoreSample) -> LoadSigns {
+    fn load_signs(&mut self, host: &mut impl WorkerHost, sample: &CoreSample) -> LoadSigns {
         let counts = host.admission().borrow().counts().plus(sample.handshakes);
         let input_lag = host.backlog().input_lag.max(sample.http_lag);
         let mut load = self.load_meter.sample(counts, input_lag);
-        load.delays_heartbeats = host.table().delays_renewals();
+        load.delays_heartbeats = host.engine_mut().session().take_lease_lag()
+            || sample.http_lag >= limits::LEASE_LAG_MIN;
         // Without the kernel's statistics, any overload may be a lack of CPU.
         load.is_slow = sample.was_starved.unwrap_or(load.is_any());
         load

@@ -38,7 +38,6 @@ impl Departures {
     /// Stops accepting clients, and closes all connections within `duration`.
     pub(super) fn drain(&mut self, host: &mut impl WorkerHost, duration: Duration) {
         self.is_draining = true;
-        table::update(host, |table| table.stop());
         host.perform(WorkerEffect::StopAccepting);
         host.engine_mut().enqueue(Event::Draining);
         let clients: Vec<_> = clients_by_age(host).into_iter().map(|(_, id)| id).collect();
@@ -128,7 +127,7 @@ fn clients_by_age(host: &mut impl WorkerHost) -> Vec<(u64, ConnectId)> {
 }
 
 /// Whether closing a connection makes its client reconnect. Closing the virtual connection of a
-/// lease, a persistent instance or the DNS cache would only lose its registrations.
+/// watcher, a persistent instance or the DNS cache would only lose its registrations.
 fn can_move(host: &impl WorkerHost, id: ConnectId) -> bool {
     !id.is_virtual() || host.table().can_move(id)
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::config_store::ConfigStore;
 use rollcall_protocol::model::closing::SocketEndedBy;
-use rollcall_protocol::model::names::{ConnectId, NodeId};
+use rollcall_protocol::model::names::ConnectId;
 
 use super::messages::{ClusterTopology, Ticket};
 use crate::access::Guard;
@@ -24,8 +24,6 @@ pub enum WorkerEffect<'a> {
     Sweep,
     /// Count and log the start or the end of a virtual connection.
     Connection(ConnectionChange),
-    /// Log that a message about a lease from this node cannot be decoded.
-    MalformedLease(NodeId),
 
     /// Use the node labels of this topology, whose table the engine is about to get.
     Labels(&'a ClusterTopology),

@@ -117,7 +117,13 @@ mod tests {
 
     fn change(node: NodeId, number: u64) -> AddressedMessage {
         let (after, to) = (Position(number), Position(number + 1));
-        let entries = ToReplica::Entries { attempt: 1, after, to, entries: Vec::new() };
+        let entries = ToReplica::Entries {
+            attempt: 1,
+            after,
+            to,
+            entries: Vec::new(),
+            lease_dates: Default::default(),
+        };
         message(node, number, PeerPayload::ToReplica(entries))
     }
 

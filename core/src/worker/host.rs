@@ -20,7 +20,6 @@ use super::messages::{ChannelInput, CoreReport, ProbeEvent, SiblingMessage};
 use crate::access::BoltPrincipals;
 use crate::config_store::ConfigListeners;
 use crate::engine::{ClientEffect, Engine, Observer};
-use crate::leases::LeaseMessage;
 use crate::virtual_connections::{TableHost, VirtualConnections};
 
 /// Everything around a worker machine.
@@ -145,9 +144,6 @@ pub trait NodeIo: CoreParts {
     fn is_linked(&self, node: NodeId) -> bool;
     /// Drains the engine's messages to peers. Those without a link are dropped.
     fn send_to_peers(&mut self);
-    /// Sends a lease message to a peer. Returns false if no link is up.
-    fn send_lease(&mut self, node: NodeId, message: &LeaseMessage) -> bool;
-
     /// Passes the lists from other data centers to the engine, unless an outbox is full. Returns
     /// whether there was input.
     fn poll_federation(&mut self) -> bool;

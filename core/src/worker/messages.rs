@@ -17,7 +17,6 @@ use rollcall_protocol::model::names::{CoreId, DataInfoId, Name, NodeCore, NodeId
 use rollcall_protocol::model::probe::ProbeResult;
 
 use super::client_move::ClientMove;
-use crate::leases::LeaseMessage;
 use crate::persistent::Probe;
 use crate::persistent::probes::ProbePolicy;
 use crate::query::{AdminCommand, Query};
@@ -118,8 +117,6 @@ pub enum SiblingMessage {
     FromNode(NodeId, Box<PeerMessage>),
     /// This core of a peer reconnected, so its earlier messages may be lost.
     LinkedFrom(NodeCore),
-    /// A request or a response about a lease.
-    Lease(Box<LeaseMessage>),
 }
 
 /// What arrives on the channels within a node.

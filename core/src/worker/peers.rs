@@ -15,9 +15,8 @@ use rollcall_protocol::model::names::{CoreId, Incarnation, NodeId};
 use super::follower_batches::FollowerBatches;
 use super::{ClusterTopology, SiblingMessage, WorkerEffect, WorkerHost, table, turn_time};
 use crate::engine::{Engine, Observer};
-use crate::leases::homes::{HomeCandidate, Homes};
-use crate::leases::{LeaseEvent, LeaseMessage};
 use crate::limits;
+use crate::virtual_connections::ClusterView;
 
 const ARRIVALS_PER_CLOCK_READ: usize = 32;
 
@@ -26,8 +25,7 @@ pub(super) struct PeerDriver {
     cores: u16,
     /// The messages that an earlier turn had no time or no room for. No others are taken before them.
     unhandled: Option<vec::IntoIter<PeerArrival>>,
-    /// The session nodes, which can be the homes of leases.
-    sessions: Vec<HomeCandidate>,
+    sessions: Vec<NodeId>,
     /// The nodes that this node cannot reach while it is isolated.
     unreachable: Vec<NodeId>,
     batches: FollowerBatches,
@@ -118,36 +116,35 @@ impl PeerDriver {
         self.batches.set_table(turn_time(host), &topology.table);
         let engine = host.engine_mut();
         engine.data_mut().set_session_grace(topology.grace);
+        if let Some(history) = engine.data_mut().history() {
+            history.set_owners(Arc::clone(&topology.table) as _);
+        }
         if topology.is_saved {
             engine.install_saved_table(&topology.table);
         } else {
             engine.install_table(Incarnation(topology.incarnation), &topology.table);
         }
         host.perform(WorkerEffect::Topology(topology));
-        let sessions = topology.table.sessions().iter().map(|session| HomeCandidate {
-            node: session.node,
-            incarnation: session.incarnation,
-            is_stopping: topology.stopping.contains(&session.node),
-            ..HomeCandidate::default()
-        });
-        self.sessions = sessions.collect();
-        self.update_homes(host);
+        self.sessions = topology.table.sessions().iter().map(|session| session.node).collect();
+        self.update_view(host);
     }
 
     pub(super) fn set_unreachable(&mut self, host: &mut impl WorkerHost, nodes: Vec<NodeId>) {
         host.engine_mut().set_unreachable(&nodes);
         self.unreachable = nodes;
-        self.update_homes(host);
+        self.update_view(host);
     }
 
-    /// Gives the lease machine the session nodes, and whether each is reachable.
-    pub(super) fn update_homes(&self, host: &mut impl WorkerHost) {
-        let nodes = self.sessions.iter().map(|session| HomeCandidate {
-            is_unreachable: self.unreachable.contains(&session.node),
-            ..*session
-        });
-        let homes = Homes::new(host.engine().me(), self.cores, nodes.collect());
-        table::on_lease_event(host, LeaseEvent::Homes(homes));
+    /// Gives the front ends their view of the session nodes.
+    pub(super) fn update_view(&self, host: &mut impl WorkerHost) {
+        let (me, mut sessions) = (host.engine().me().node, self.sessions.iter());
+        let view = ClusterView {
+            cores: self.cores,
+            is_cluster: !self.sessions.is_empty(),
+            has_peers: sessions.clone().any(|node| *node != me && !self.unreachable.contains(node)),
+            is_isolated: sessions.any(|node| self.unreachable.contains(node)),
+        };
+        table::update(host, |table| table.set_cluster(view));
     }
 
     /// Handles the messages of other nodes, up to the first that needs a full outbox.
@@ -213,16 +210,6 @@ impl PeerDriver {
             PeerArrival::Linked(node) => {
                 host.engine_mut().persistent().on_cluster_changed();
                 host.engine_mut().on_linked(node);
-                table::on_lease_event(host, LeaseEvent::Linked(node));
-            }
-            PeerArrival::Lease { sender, protocol, bytes } => {
-                let decoded = LeaseMessage::decode(&bytes, protocol, host.table().guard().keys());
-                match decoded {
-                    Some(message) => {
-                        table::on_lease_event(host, LeaseEvent::Message(Box::new(message)))
-                    }
-                    None => host.perform(WorkerEffect::MalformedLease(sender)),
-                }
             }
             PeerArrival::LinkedFrom(sender) => {
                 for core in (0..self.cores).map(CoreId) {

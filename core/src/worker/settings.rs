@@ -9,10 +9,12 @@ use rollcall_meta_core::centers::Center;
 use rollcall_meta_core::cluster_settings::nacos_tokens_id;
 use rollcall_meta_core::config_store::{ConfigKey, ConfigStore};
 use rollcall_meta_core::{MetaCommand, MetaState};
+use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::{ConnectId, DataInfoId};
 
 use super::{WorkerEffect, WorkerHost, table};
 use crate::access::{Guard, KeyChange, Revocation};
+use crate::data::Data;
 use crate::query::AdminCommand;
 use crate::session::Event;
 
@@ -23,17 +25,16 @@ pub(super) fn load(host: &mut impl WorkerHost) {
     host.perform(WorkerEffect::SettingsChanged);
 }
 
-/// Applies a committed change. Returns the number of connections and awaited publishers that it
-/// affects.
+/// Applies a committed change. Returns the number of clients that it affects.
 pub(super) fn apply(host: &mut impl WorkerHost, command: MetaCommand) -> u64 {
     let engine = host.engine_mut();
-    let awaited = match command.affected_clients() {
+    let unconnected = match command.affected_clients() {
         Some(clients) if command.removes_registrations() => {
-            engine.data().count_awaited_of(&clients)
+            count_unconnected(engine.data(), &clients)
         }
         _ => 0,
     };
-    let affected = engine.session().count_affected_by(&command) + awaited;
+    let affected = engine.session().count_affected_by(&command) + unconnected;
     let value_id = command.value_id().cloned();
     let changes_clients = command.affected_clients().is_some();
     engine.apply_setting(command);
@@ -45,19 +46,24 @@ pub(super) fn apply(host: &mut impl WorkerHost, command: MetaCommand) -> u64 {
     affected
 }
 
+/// The awaited publishers and the holders of leases among `clients`.
+fn count_unconnected(data: &Data, clients: &ClientSelector) -> u64 {
+    data.count_awaited_of(clients) + data.count_lease_clients_of(clients)
+}
+
 /// Replaces all settings.
 pub(super) fn replace(host: &mut impl WorkerHost, state: Box<MetaState>) {
     host.engine_mut().replace_settings(state);
     on_value_changed(host, None);
 }
 
-/// Executes a one-time command. Returns the number of connections and awaited publishers that it
-/// affects.
+/// Executes a one-time command. Returns the number of clients that it affects.
 pub(super) fn execute(host: &mut impl WorkerHost, command: AdminCommand) -> u64 {
     let engine = host.engine_mut();
     let takes_offline = command.drops_registrations();
-    let awaited = if takes_offline { engine.data().count_awaited_of(command.clients()) } else { 0 };
-    let affected = engine.session().count_affected(command.clients(), takes_offline) + awaited;
+    let unconnected =
+        if takes_offline { count_unconnected(engine.data(), command.clients()) } else { 0 };
+    let affected = engine.session().count_affected(command.clients(), takes_offline) + unconnected;
     engine.enqueue(Event::AdminCommand(command));
     affected
 }

@@ -1,12 +1,11 @@
-//! Gives the table of virtual connections its share of a turn: its timeouts, its lease messages, and its events
+//! Gives the table of virtual connections its share of a turn: its timeouts, and its events
 //! for the engine.
 
 use rollcall_protocol::machine::{Instant, Now};
 
-use super::{SiblingMessage, WorkerEffect, WorkerHost, turn_time};
-use crate::leases::LeaseEvent;
+use super::{WorkerEffect, WorkerHost, turn_time};
 use crate::limits;
-use crate::virtual_connections::{LeaseRoute, VirtualConnections};
+use crate::virtual_connections::VirtualConnections;
 
 /// The event loop's side of the table of virtual connections.
 pub(super) struct TableDriver {
@@ -35,9 +34,6 @@ impl TableDriver {
         if !host.has_frontend_work() || !host.has_room() {
             return false;
         }
-        if host.table().has_lease_messages() {
-            send_lease_messages(host);
-        }
         host.send_frontend_messages();
         for change in host.update_table(|table, engine| table.feed(engine, || (self.stamp)(now))) {
             host.perform(WorkerEffect::Connection(change));
@@ -61,22 +57,6 @@ impl TableDriver {
     }
 }
 
-fn send_lease_messages(host: &mut impl WorkerHost) {
-    for (route, message) in host.update_table(|table, _| table.take_lease_messages()) {
-        match route {
-            // Any lease message may be lost. Its request then times out.
-            LeaseRoute::Core(core) if host.is_outbox_full(core) => {}
-            LeaseRoute::Core(core) => host.send_to_core(core, SiblingMessage::Lease(message)),
-            LeaseRoute::Node(node) => {
-                let is_sent = host.send_lease(node, &message);
-                if !is_sent {
-                    on_lease_event(host, LeaseEvent::Unsent(message));
-                }
-            }
-        }
-    }
-}
-
 /// Gives the table an input that may start a timer. It reads the clock, so that a long turn does
 /// not shorten that timer.
 pub(super) fn update<H: WorkerHost>(
@@ -88,8 +68,4 @@ pub(super) fn update<H: WorkerHost>(
         table.set_time(now);
         input(table);
     });
-}
-
-pub(super) fn on_lease_event(host: &mut impl WorkerHost, event: LeaseEvent) {
-    update(host, |table| table.on_lease_event(event));
 }

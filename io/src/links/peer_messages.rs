@@ -5,8 +5,6 @@
 //! arrive at the same core here, so they stay in order. Both sides report a replacement link before
 //! any message on it. Late messages on the old link are dropped, because the sender has started
 //! over.
-//!
-//! Lease messages use the same links. They are notices outside the stream, and may be lost.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,7 +13,6 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_cluster::arrival::LEASE_TOPIC;
 use rollcall_cluster::arrival::PeerArrival;
 use rollcall_cluster::limits;
 use rollcall_cluster::link::{DialTarget, Hello, LinkPurpose, LinkTopic, Peer, PeerSilence};
@@ -218,14 +215,6 @@ impl PeerMessenger {
         outboxes.values().map(|it| it.messages.memory_bytes()).sum()
     }
 
-    /// Queues a lease message, which `encode` writes for the link's protocol. Returns false if no link is up, or its queue is full.
-    pub fn send_lease(&self, node: NodeId, encode: impl FnOnce(u8) -> Vec<u8>) -> bool {
-        let Some(protocol) = self.links.protocol(node) else {
-            return false;
-        };
-        self.links.notify(node, LEASE_TOPIC, &encode(protocol)).is_ok()
-    }
-
     /// Whether nothing has arrived.
     pub fn is_quiet(&self) -> bool {
         self.queues.inbox.borrow().arrivals.is_empty()
@@ -277,15 +266,7 @@ impl LinkService for PeerQueues {
         NullLinkService.answer(from, topic, body)
     }
 
-    fn on_notice(&self, from: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) {
-        if topic != LEASE_TOPIC {
-            return;
-        }
-        let inbox = &mut *self.inbox.borrow_mut();
-        inbox.bytes += body.len();
-        let (sender, protocol) = (from.hello.identity.node, from.protocol);
-        inbox.arrivals.push(PeerArrival::Lease { sender, protocol, bytes: body });
-    }
+    fn on_notice(&self, _: &Rc<Peer>, _: LinkTopic, _: Vec<u8>) {}
 
     fn write_stream(
         &self,

@@ -325,7 +325,8 @@ impl FakeNode {
             Query::Names(_) | Query::NameChanges(_) | Query::Totals(_) => {
                 unreachable!("only the Nacos ports ask this")
             }
-            Query::ConnectionAccess(..) | Query::PollAccess(..) => {
+            Query::Leases(..) => QueryResult::Publishers(ResultPage::last(Vec::new())),
+            Query::ConnectionAccess(..) | Query::PollAccess(..) | Query::LeaseAccess(..) => {
                 QueryResult::Access(ResultPage::last(Vec::new()))
             }
             Query::Centers => QueryResult::Centers(core.centers.clone()),

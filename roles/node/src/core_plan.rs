@@ -159,7 +159,7 @@ impl CorePlan {
     ) -> Result<ClientHandler, RecoveryError> {
         let me = NodeCore { node: self.node, core: assignment.core };
         let identity = SessionIdentity::new(me, self.incarnation, self.cores);
-        self.setup.recover(identity, self.seed, requests)
+        self.setup.recover(identity, self.seed, requests, Arc::clone(&self.admission))
     }
 
     pub(crate) fn start_password_threads(&self, cores: usize) -> Result<(), StartError> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rollcall_base::data::recovery::{CLUSTER, Journals, RecoveryError};
 use rollcall_base::log::change_trace::ChangeTracer;
+use rollcall_cluster::admission::connections::Admission;
 use rollcall_cluster::stats::Stats;
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::{Durability, Journal, JournalOptions};
@@ -54,11 +55,13 @@ impl EngineSetup {
         placement: SessionIdentity,
         seed: Seed,
         requests: SharedAdmission,
+        connections: Arc<Admission>,
     ) -> Result<ClientHandler, RecoveryError> {
         let me = placement.me;
         let mut names = Interner::new(seed);
         let mut stats = Stats::default();
         let data = self.recover_data(&placement, seed, &mut names, &mut stats)?;
+        let data = data.with_admission(connections);
         stats.operators_lost = u64::from(self.settings_lost && me.core == CoreId(0));
         let cores = placement.cores;
         let session = Session::with_options(placement, seed, self.session_options.clone());
@@ -104,6 +107,7 @@ impl EngineSetup {
         let services = recovered.replayed.services;
         let now = Clock::monotonic();
         data.recover(now, self.return_grace, services);
+        data.recover_lease_dates(recovered.replayed.lease_dates);
         if self.session_options.is_cluster_node {
             data.recover_removals(now, seed, recovered.replayed.removed);
         }

@@ -50,7 +50,7 @@ pub(crate) struct Gateway {
     pub(crate) auth: Rc<ClientAuth>,
     pub(crate) names: RefCell<Interner>,
     pub(crate) datagrams: RefCell<DatagramEncoder>,
-    pub(crate) calls: WaitingCalls,
+    pub(crate) calls: Rc<WaitingCalls>,
     table: RefCell<Table>,
     /// The table's next timeout.
     due_at: Cell<Option<Instant>>,
@@ -69,16 +69,17 @@ impl Gateway {
         options: TableOptions,
     ) -> Self {
         let TableOptions { core, seed, .. } = options;
+        let calls = Rc::<WaitingCalls>::default();
         Self {
             core,
             wake_handle,
             auth,
             names: RefCell::new(Interner::new(seed)),
             datagrams: RefCell::default(),
-            calls: WaitingCalls::default(),
+            calls: Rc::clone(&calls),
             table: RefCell::new(Table::new(
                 CoreClock::now(),
-                Outlets::new(admission, seed),
+                Outlets::new(admission, calls, seed),
                 options,
             )),
             due_at: Cell::default(),
@@ -116,7 +117,7 @@ impl Gateway {
         pending
     }
 
-    /// Authorizes a request, and has the home of its lease carry it out.
+    /// Authorizes a request, and has the owner of its lease carry it out.
     pub(crate) async fn lease(
         &self,
         caller: &Caller,

@@ -85,7 +85,7 @@ impl V1Call {
     /// Returns `None` if the request bypasses admission control.
     pub(super) fn work(&self, method: &Method) -> Option<HttpWork> {
         Some(match self.route {
-            // Only the home of the lease can tell a renewal from a registration.
+            // Only the owner of the lease can tell a renewal from a registration.
             V1Route::Provider(..) if method == Method::PUT => return None,
             V1Route::Provider(..) => HttpWork::Deregistration(WorkClass::Registration),
             _ if method.is_safe() => HttpWork::Refusable(WorkClass::Read),

@@ -13,6 +13,7 @@ mod reports;
 
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use rollcall_base::data::history::HistoryStore;
 use rollcall_base::messages::{MeshMessage, ToControl};
@@ -111,7 +112,8 @@ impl Worker {
     /// Starts to record the history, unless it is off.
     pub fn with_history(mut self, store: Option<HistoryStore>) -> Self {
         if let Some(store) = &store {
-            let recorder = Recorder::new(store.pool().clone());
+            let mut recorder = Recorder::new(store.pool().clone());
+            recorder.set_owners(Arc::new(self.io.handler.engine.me().node));
             self.io.handler.engine.data_mut().record_history(recorder);
         }
         self.io.history = store;

@@ -168,7 +168,7 @@ fn a_stopping_leader_hands_over_its_slots_and_stays_a_member_until_its_clients_a
 }
 
 #[test]
-fn a_stopping_node_is_not_offered_to_clients_and_is_no_home_for_nacos_instances() {
+fn a_stopping_node_is_not_offered_to_clients_and_the_others_list_all_nacos_instances() {
     let cluster = Cluster::new().set(ENDLESS_DRAIN.0, ENDLESS_DRAIN.1);
     let mut nodes = cluster.start_all_with_nacos();
     let stopping = take_node(&mut nodes, false);

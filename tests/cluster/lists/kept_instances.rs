@@ -1,11 +1,12 @@
-//! Nacos 1.x instances keep their state and weight through the loss of their home.
+//! Nacos 1.x instances keep their state and weight through the loss of the node that serves them.
 
 use std::ops::Range;
 
+use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::{Cluster, Options, Rollcall, eventually, http};
 use serde_json::Value as Json;
 
-/// Enough that each node is the home of some. Those with an odd port are disabled, and a script changes the weight of the others.
+/// Those with an odd port are disabled, and a script changes the weight of the others.
 const PORTS: Range<u16> = 1..25;
 
 fn send(node: &Rollcall, method: &str, suffix: &str, port: u16, more: &str) -> http::Reply {
@@ -71,18 +72,20 @@ fn instances_keep_their_state_when_a_single_node_restarts() {
 
 #[test]
 fn instances_keep_their_state_when_a_node_dies_and_returns() {
-    // With two copies, a home has no replica of some lists.
+    // With two copies, one of the remaining nodes has no replica of the list.
     for copies in [2, 3] {
         let cluster = Cluster::new().set("cluster.copies", copies);
         let mut nodes = cluster.start_all_with_nacos();
         register(&nodes[0]);
+        let owner = nodes.iter().position(|it| it.metric("rollcall_publishers") > 0);
+        nodes.swap(owner.expect("a node serves the instances"), 2);
 
         nodes[2].kill_now();
         beat(&nodes[0]);
         assert_kept(&nodes[1]);
 
         nodes[2].restart();
-        eventually("the node gets leases back", || nodes[2].metric("rollcall_connections") > 0);
+        wait_until_settled(&nodes);
         beat(&nodes[0]);
         assert_kept(&nodes[0]);
     }

@@ -1,5 +1,8 @@
 //! Nacos heartbeats, `/v1` TTLs and UDP pushes, when any node and any core may get a request.
 
+mod listings;
+mod writers;
+
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, UdpSocket};
 use std::ops::Range;
@@ -9,6 +12,7 @@ use std::time::Duration;
 
 use rollcall_tests::access::{Key, run_access_ok};
 use rollcall_tests::cluster::restart_all;
+use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::heartbeats::Heartbeats;
 use rollcall_tests::{
     Cluster, Options, RawClient, Registration, Rollcall, Text, WAIT_TIMEOUT, eventually, http,
@@ -18,7 +22,6 @@ use serde_json::{Value as Json, json};
 /// The response codes of a heartbeat for a known and an unknown instance.
 const KNOWN: u32 = 10_200;
 const UNKNOWN: u32 = 20_404;
-/// Enough providers that each of six cores is the home of some.
 const PROVIDERS: Range<u16> = 1..121;
 const INSTANCES: Range<u16> = 1..10;
 /// Long enough for a busy machine to fail over, and for clients to register again.
@@ -111,6 +114,14 @@ fn assert_listed_throughout(watcher: &mut RawClient, leases: &BTreeSet<Text>) {
     }
 }
 
+/// Makes the node that serves the providers the last one.
+fn move_owner_last(nodes: &mut [Rollcall]) {
+    let counts = Vec::from_iter(nodes.iter().map(|it| it.metric("rollcall_publishers")));
+    assert_eq!(counts.iter().sum::<u64>(), PROVIDERS.len() as u64);
+    let owner = counts.iter().position(|&it| it == PROVIDERS.len() as u64);
+    nodes.swap(owner.expect("one node has them all"), nodes.len() - 1);
+}
+
 fn addresses(ip: &str, ports: Range<u16>) -> impl Iterator<Item = Text> {
     ports.map(move |port| Text::from(format!("{ip}:{port}").as_str()))
 }
@@ -121,17 +132,10 @@ fn clients_behind_a_balancer_stay_listed_while_a_node_dies() {
     let cluster = Cluster::new().set("data.journal", "off");
     let cluster = cluster.set("session.grace_ms", GRACE_MS);
     let mut nodes = cluster.start_all_with(|_, options| options.with_cores(2).with_nacos());
+    Balancer::of(&nodes).send_for_providers("PUT");
+    move_owner_last(&mut nodes);
     let (all, survivors) = (Balancer::of(&nodes), Balancer::of(&nodes[..2]));
     all.send_for_providers("PUT");
-    all.send_for_providers("PUT");
-    eventually("each lease has one home, and each core has some", || {
-        let of_core = |node: &Rollcall, core| {
-            node.metric(&format!("rollcall_core_connections{{core=\"{core}\"}}"))
-        };
-        let counts = nodes.iter().flat_map(|node| [of_core(node, 0), of_core(node, 1)]);
-        let counts = Vec::from_iter(counts);
-        counts.iter().sum::<u64>() == PROVIDERS.len() as u64 && !counts.contains(&0)
-    });
     for port in INSTANCES {
         assert_eq!(all.send_for_instance("POST", "", port).body, "ok");
     }
@@ -166,13 +170,14 @@ fn providers_follow_a_node_that_stops_and_returns_and_are_deleted_at_any_node() 
     let mut nodes = cluster.start_all_with_nacos();
     let balancer = Balancer::of(&nodes);
     balancer.send_for_providers("PUT");
+    move_owner_last(&mut nodes);
     let leases = BTreeSet::from_iter(addresses("10.0.0.1", PROVIDERS));
     let (_marker, mut watcher) = watch(&nodes[2], &nodes[0], leases.len());
 
     assert!(nodes[2].stop().success());
     assert_listed_throughout(&mut watcher, &leases);
     nodes[2].restart();
-    eventually("the node gets leases back", || nodes[2].metric("rollcall_connections") > 0);
+    wait_until_settled(&nodes);
     balancer.send_for_providers("DELETE");
 
     watcher.list_of(&[]);

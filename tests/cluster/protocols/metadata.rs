@@ -149,7 +149,7 @@ fn stored_metadata_survives_a_crash_and_a_backup() {
 fn any_metadata_key_round_trips_between_nodes() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();
-    // An address has one home node, so the other two forward its requests.
+    // One node owns the service, so the other two forward its requests.
     for (node, api) in nodes.iter().zip(APIS) {
         let (sent, returned) = nested(KEYS[0]);
         let path = format!("{api}/instance");

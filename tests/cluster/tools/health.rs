@@ -237,7 +237,6 @@ fn the_last_node_serves_http_clients_and_checks_persistent_instances() {
         let hosts = (reply.status == 200).then(|| reply.json()["hosts"].take());
         hosts.and_then(|hosts| hosts.as_array().map(Vec::len))
     };
-    // Enough instances that every node is the home of some.
     let ip = own_ip(1);
     let listen = |_| TcpListener::bind((ip, 0)).expect("a free port");
     let mut backends: Vec<_> = (0..12).map(listen).collect();

@@ -124,7 +124,7 @@ fn assert_a_first_key_names_the_clients_of_all_nodes(nodes: &[Rollcall]) {
     let refusal = run(&nodes[0], "access add-key first").expect_err("the node has a client");
     assert!(refusal.contains(cut_offs[2]), "{refusal}");
     wait_for_json(asked, "clients --json", &["\"node\":\"n1\""]);
-    // The node ids decide where the lease lives, and it counts as a client there.
+    // The node ids decide which node serves the lease, and a first key needs `--anyway` there.
     http::request(nodes[1].nacos(), "DELETE", "/v1/services/shop/10.0.0.3:80?group=east", None);
     eventually("the asked node has no client", || {
         !wait_for_output(asked, "clients --json", &[]).contains("\"node\":\"n2\"")

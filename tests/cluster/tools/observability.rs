@@ -54,15 +54,13 @@ fn clients_have_their_protocol_and_byte_counts() {
 
     let clients = node.addresses.connections("");
     let protocols = Vec::from_iter(clients.iter().map(|it| it["protocol"].clone()));
-    assert_eq!(protocols, ["v1", "nacos", "nacos", "v1", "dns", "nacos"]);
+    assert_eq!(protocols, ["nacos", "v1", "dns", "nacos"], "a lease is no connection");
     for client in &clients {
         assert!(client["receivedBytes"].as_u64() > Some(0), "{client}");
         assert!(client["sentBytes"].as_u64() > Some(0), "{client}");
     }
-    assert_eq!(clients[0]["sentBytes"], provider);
-    assert_eq!(clients[1]["sentBytes"], leased);
     let count = |it| node.metric(&format!("rollcall_connections_by_protocol{{protocol=\"{it}\"}}"));
-    assert_eq!(["bolt", "nacos", "v1", "dns"].map(count), [0, 3, 2, 1]);
+    assert_eq!(["bolt", "nacos", "v1", "dns"].map(count), [0, 2, 1, 1]);
 }
 
 #[test]

@@ -229,6 +229,9 @@ fn write_record_again(record: &Record<'_>) {
         }
         Record::VersionLimit { version } => write_entry(&JournalEntry::VersionLimit { version }),
         Record::Sealed => write_entry(&JournalEntry::Sealed),
+        Record::LeaseDate { slot_start, date } => {
+            write_entry(&JournalEntry::LeaseDate { slot_start, date });
+        }
     }
 }
 

@@ -221,9 +221,6 @@ impl SimWorld {
             state.wake_by(state.disk.completes_at().unwrap_or(NEVER));
         });
         self.note_results_handled(node, core);
-        if let Err(what) = self.core(node, core).frontend.table.check_lease_invariants() {
-            self.report(format!("n{}: {what}", node + 1));
-        }
         if let Err(what) = self.core(node, core).engine.data().check_invariants() {
             self.report(format!("n{}: {what}", node + 1));
         }

@@ -4,6 +4,7 @@
 pub(super) mod graces;
 pub(super) mod group_outages;
 pub(super) mod late_moves;
+mod lease_omissions;
 pub(super) mod lost_removals;
 pub(super) mod memory;
 pub(super) mod omissions;

@@ -14,7 +14,6 @@ use rollcall_cluster::peer_message::PeerPayload;
 use rollcall_core::access::BoltPrincipals;
 use rollcall_core::config_store::ConfigListeners;
 use rollcall_core::engine::{ClientEffect, Engine, FederationEffect};
-use rollcall_core::leases::LeaseMessage;
 use rollcall_core::persistent::ListingEffect;
 use rollcall_core::session::{CenterListState, Event};
 use rollcall_core::virtual_connections::VirtualConnections;
@@ -111,7 +110,6 @@ impl CoreParts for SimHost<'_> {
                 self.world.seek_remote_list(node, core, center, service)
             }
             WorkerEffect::FetchProbePolicy => self.world.send_probe_policy(node, core),
-            WorkerEffect::MalformedLease(from) => panic!("a malformed message from {from:?}"),
             WorkerEffect::FlushHistory => self.world.check_history(node, core),
             WorkerEffect::Centers(centers) => self.state_mut().follower.set_centers(now, centers),
             WorkerEffect::Federation(FederationEffect::Follow { center, data_info_id }) => {
@@ -315,10 +313,6 @@ impl NodeIo for SimHost<'_> {
 
     fn is_linked(&self, _: NodeId) -> bool {
         true
-    }
-
-    fn send_lease(&mut self, node: NodeId, message: &LeaseMessage) -> bool {
-        self.world.send_lease(self.node, self.core, node, message)
     }
 
     fn poll_federation(&mut self) -> bool {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_cluster::lease::LeaseDate;
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::replay::{RemovedPublisher, ReplayedService};
 use rollcall_core::data::journal::{Durability, ExistingLog, Journal, JournalOptions};
@@ -67,6 +68,7 @@ pub(super) struct SavedJournals {
     shards: Vec<SavedShard>,
     services: Vec<ReplayedService>,
     removed: Vec<RemovedPublisher>,
+    lease_dates: Vec<(u64, LeaseDate)>,
     highest: Option<DatumVersion>,
     /// Whether some journal may lack what was pushed.
     is_incomplete: bool,
@@ -145,6 +147,10 @@ impl SimWorld {
             limits::RESTART_GRACE
         };
         data.recover(now.monotonic, grace, services);
+        let is_local = |start: u64| self.scenario.slots.slot_of(start).core(cores) == core;
+        data.recover_lease_dates(
+            saved.lease_dates.extract_if(.., |&mut (start, _)| is_local(start)),
+        );
         if !self.scenario.is_standalone {
             data.recover_removals(now.monotonic, self.hash_seed, removed);
         }
@@ -298,6 +304,7 @@ impl SimWorld {
         saved.highest = saved.highest.max(Some(found.replayed.highest));
         saved.services.extend(found.replayed.services);
         saved.removed.extend(found.replayed.removed);
+        saved.lease_dates.extend(found.replayed.lease_dates);
         saved.shards.push(SavedShard {
             disk,
             log: found.former,

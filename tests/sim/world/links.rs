@@ -10,11 +10,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use rollcall_cluster::arrival::PeerArrival;
-use rollcall_cluster::link::{PeerSilence, ProtocolRange};
+use rollcall_cluster::link::PeerSilence;
 use rollcall_cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
 use rollcall_cluster::send_queue::SendQueue;
 use rollcall_cluster::slots::{Slot, SlotTable};
-use rollcall_core::leases::LeaseMessage;
 use rollcall_core::limits;
 use rollcall_core::worker::SiblingMessage;
 use rollcall_protocol::machine::Instant;
@@ -39,7 +38,6 @@ pub(super) struct InFlight {
     pub(super) arrives_at: Instant,
     pub(super) sender: NodeId,
     pub(super) message: Option<Box<PeerMessage>>,
-    lease: Option<Box<LeaseMessage>>,
 }
 
 /// The sender's state of a link that is up.
@@ -212,12 +210,8 @@ impl SimWorld {
         if down_for > Duration::from_secs(2) {
             self.exemptions.link_outages.push(([from, to], now - down_for..now));
         }
-        let linked = InFlight {
-            arrives_at: self.later(60),
-            sender: self.node_ids[from],
-            message: None,
-            lease: None,
-        };
+        let linked =
+            InFlight { arrives_at: self.later(60), sender: self.node_ids[from], message: None };
         self.links.push((from, core, to), linked);
         let peer = self.node_ids[to];
         self.core_mut(from, core).wake().from_links.push(PeerArrival::Linked(peer));
@@ -257,29 +251,6 @@ impl SimWorld {
         self.scenario.is_churning && !self.calm
     }
 
-    /// Returns false if there is no link.
-    pub(super) fn send_lease(
-        &mut self,
-        from: usize,
-        core: CoreId,
-        to: NodeId,
-        message: &LeaseMessage,
-    ) -> bool {
-        let link = self.links.get(from, core, node_index(to));
-        let is_up = link.is_up() && link.target.is_some_and(|(id, _)| id == to);
-        let is_dropped = self.omitted == Some(OmittedRule::LeasesOffered) && message.is_offer();
-        if is_up && !is_dropped {
-            let item = InFlight {
-                arrives_at: self.later(60),
-                sender: self.node_ids[from],
-                message: None,
-                lease: Some(Box::new(message.clone())),
-            };
-            self.links.push((from, core, node_index(to)), item);
-        }
-        is_up
-    }
-
     /// Sends as much of a link's queue as its bandwidth allows.
     pub(super) fn write_queued(&mut self, id: LinkId) {
         let now = self.now.monotonic;
@@ -310,7 +281,6 @@ impl SimWorld {
                     arrives_at: self.later(60) + duration + self.lag_for_queriers(&message),
                     sender: self.node_ids[id.0],
                     message: Some(Box::new(message)),
-                    lease: None,
                 };
                 self.links.push(id, item);
             }
@@ -328,7 +298,6 @@ impl SimWorld {
             arrives_at,
             sender: self.node_ids[from],
             message: Some(Box::new(message.clone())),
-            lease: None,
         }
     }
 
@@ -372,19 +341,6 @@ impl SimWorld {
             return;
         };
         let core = process.core_for(sending_core);
-        if let Some(message) = item.lease {
-            self.log(|| format!("n{} leases receive {message:?}", node + 1));
-            self.note_lease_message(&message);
-            return self.hand_to_core(
-                node,
-                core,
-                PeerArrival::Lease {
-                    sender: item.sender,
-                    protocol: ProtocolRange::SUPPORTED.highest,
-                    bytes: message.encode(ProtocolRange::SUPPORTED.highest),
-                },
-            );
-        }
         if let Some(mut message) = item.message {
             if self.omitted.is_none() || self.passes_omission(node, item.sender, &mut message) {
                 self.hand_to_core(node, core, PeerArrival::Message(item.sender, message));

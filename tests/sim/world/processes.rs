@@ -240,7 +240,8 @@ impl SimWorld {
         let memory = &process.memory.budget;
         let seed = self.hash_seed;
         let is_cluster_node = !self.scenario.is_standalone;
-        let (mut data, disk) = self.recover(node, me.core, cores, saved, memory);
+        let (data, disk) = self.recover(node, me.core, cores, saved, memory);
+        let mut data = data.with_admission(Arc::clone(&process.connections));
         if self.scenario.is_drill {
             data.record_history(Recorder::new(BlockPool::new(memory, 1)));
         }

@@ -50,7 +50,7 @@ pub enum LimitKey {
     Address(AddressKey),
     /// The connections of one application.
     App(Box<str>),
-    /// The virtual connections of the connectionless clients at an address.
+    /// The connectionless clients at an address: their virtual connections, and the leases that this node serves.
     Connectionless(AddressKey),
 }
 

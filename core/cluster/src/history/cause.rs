@@ -28,7 +28,7 @@ pub enum Cause {
     Revoked = 8,
     /// The same client registered something else in its place.
     Replaced = 9,
-    /// Another node was to take over the lease or the persistent instance.
+    /// Another node was to take over the registration.
     Moved = 10,
     /// The client's node no longer had it after a failover or a broken link.
     Resync = 11,
@@ -36,7 +36,7 @@ pub enum Cause {
     HeartbeatResumed = 12,
     /// A persistent instance passed its health probes again.
     ProbePassed = 13,
-    /// The lease has ended because its node could not publish it again, or a refused batch was undone.
+    /// A node could not publish a lease again. Only stored entries have this cause.
     Refused = 14,
     /// A client changed an override.
     Client = 15,

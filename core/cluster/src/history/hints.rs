@@ -63,8 +63,6 @@ pub struct CauseHints {
 #[derive(Clone, Copy, Debug)]
 struct WaitingHint {
     cause: Cause,
-    /// It explains two changes. A lease that two nodes publish expires on both at the same time.
-    is_doubled: bool,
     at: Instant,
 }
 
@@ -81,9 +79,7 @@ impl CauseHints {
             self.rotate(now);
         }
         let CauseHint { key, cause } = hint;
-        let is_doubled = matches!(cause, Cause::HeartbeatTimeout | Cause::Moved)
-            && self.recent.contains_key(&key);
-        self.recent.insert(key, WaitingHint { cause, is_doubled, at: now });
+        self.recent.insert(key, WaitingHint { cause, at: now });
     }
 
     /// Removes the hint for this change, and returns its cause.
@@ -110,11 +106,7 @@ impl CauseHints {
         if now >= self.rotates_at {
             self.rotate(now);
         }
-        let mut hint = self.recent.remove(&key).or(self.older.remove(&key))?;
-        if std::mem::take(&mut hint.is_doubled) {
-            self.recent.insert(key, hint);
-        }
-        Some(hint)
+        self.recent.remove(&key).or(self.older.remove(&key))
     }
 
     fn rotate(&mut self, now: Instant) {

@@ -71,6 +71,7 @@ pub(crate) fn encode(
     at_ms: u64,
     event: &ListEvent<'_>,
     change: &ValueChange<'_>,
+    node: NodeId,
 ) -> usize {
     let publisher = change.publisher;
     (out[0], out[1], out[2]) = (change.kind, event.cause.into(), event.is_copy.into());
@@ -79,7 +80,7 @@ pub(crate) fn encode(
     out[14..16].copy_from_slice(&client.port().to_le_bytes());
     out[16..24].copy_from_slice(&at_ms.to_le_bytes());
     out[24..32].copy_from_slice(&event.version.number().to_le_bytes());
-    out[32..40].copy_from_slice(&{ publisher.holder.node }.0.to_le_bytes());
+    out[32..40].copy_from_slice(&node.0.to_le_bytes());
     match client.ip() {
         IpAddr::V4(ip) => out[40..44].copy_from_slice(&ip.octets()),
         IpAddr::V6(ip) => out[40..56].copy_from_slice(&ip.octets()),

@@ -8,8 +8,8 @@ use crate::limits;
 use rollcall_protocol::instance_text::InstanceAddress;
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::boxes::OBJECT;
-use rollcall_protocol::model::names::DataInfoId;
-use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::model::publisher::{Holder, Publisher};
 
 /// The history that a core has not handed over yet.
 #[derive(Debug)]
@@ -23,6 +23,20 @@ pub struct Recorder {
     counts: Box<[u8; limits::HISTORY_QUOTA_COUNTERS]>,
     period_ends_at: Instant,
     flush_at: Option<Instant>,
+    owners: Arc<dyn SlotOwners>,
+}
+
+/// Who serves the leases. Their records name that node, because their clients use any.
+pub trait SlotOwners: std::fmt::Debug + Send + Sync {
+    /// The owner of the slot of a service.
+    fn of(&self, service: &DataInfoId) -> NodeId;
+}
+
+/// A single node has all slots.
+impl SlotOwners for NodeId {
+    fn of(&self, _: &DataInfoId) -> NodeId {
+        *self
+    }
 }
 
 impl Recorder {
@@ -35,7 +49,13 @@ impl Recorder {
             counts: Box::new([0; limits::HISTORY_QUOTA_COUNTERS]),
             period_ends_at: Instant::default(),
             flush_at: None,
+            owners: Arc::new(NodeId(0)),
         }
+    }
+
+    /// Sets the nodes that the following records of leases name.
+    pub fn set_owners(&mut self, owners: Arc<dyn SlotOwners>) {
+        self.owners = owners;
     }
 
     /// When [`Self::take_blocks`] is due.
@@ -116,11 +136,15 @@ impl Recorder {
         let count = &mut self.counts[counter];
         let series = usize::from(*count == u8::MAX);
         *count += u8::from(series == 0);
+        let node = match change.publisher.holder {
+            Holder::LEASE => self.owners.of(event.service),
+            holder => holder.node,
+        };
         loop {
             let block = &mut self.open[series];
             let rest = block.bytes.get_mut(block.len..block.len + RECORD_BYTES_MAX);
             if let Some(room) = rest.and_then(<[u8]>::first_chunk_mut::<RECORD_BYTES_MAX>) {
-                block.len += record::encode(room, now.wall_ms, event, change);
+                block.len += record::encode(room, now.wall_ms, event, change, node);
                 return;
             }
             if !self.start_block(now.monotonic, series) {

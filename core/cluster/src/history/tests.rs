@@ -333,19 +333,6 @@ fn a_hint_explains_one_change_and_expires() {
 }
 
 #[test]
-fn a_lease_that_expires_on_two_nodes_has_a_cause_for_both_removals() {
-    let (service, id) = (DataInfoId::new("s", "", ""), RegisterId::new("id"));
-    let (mut hints, cause) = (CauseHints::default(), Cause::HeartbeatTimeout);
-    for _ in 0..2 {
-        hints.insert(Instant(1), CauseHint::new(HintKind::Removal, &service, &id, cause));
-    }
-
-    let taken = [(); 3].map(|()| hints.take(Instant(2), HintKind::Removal, &service, &id));
-
-    assert_eq!(taken, [Some(cause), Some(cause), None]);
-}
-
-#[test]
 fn a_search_by_address_decodes_only_the_records_with_a_spelling_of_it() {
     for (wanted, value) in [
         ("10.0.0.7", "bolt://10.0.0.7:80?a=b"),

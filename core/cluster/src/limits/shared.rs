@@ -43,7 +43,7 @@ pub const SERVICES_PER_CORE_MAX: usize = 4_000_000;
 /// An inter-core batch that grew beyond this many messages is not reused.
 pub const CORE_BATCH_REUSE_MAX: usize = 4096;
 /// Maximum number of messages queued for one other core. Beyond it, the requests of clients and peers
-/// that need that core wait, and admin queries and lease messages are not sent to it.
+/// that need that core wait, and admin queries are not sent to it.
 pub const OUTBOX_MESSAGES_MAX: usize = 64 << 10;
 /// Some messages cannot wait, such as those about closed connections. If they fill an outbox this far,
 /// the core stops reading all clients.

@@ -58,6 +58,8 @@ mod shape {
     pub(super) const CLAIMS: u8 = 2;
     /// An id, a tombstone, and the claims.
     pub(super) const TOMBSTONE: u8 = 3;
+    /// A flag: the state of a lease follows the claims.
+    pub(super) const LEASE: u8 = 4;
 }
 
 /// The values last seen on a link.
@@ -76,4 +78,6 @@ struct Context {
     services: ServiceContext,
     publishers: PublisherContext,
     bincode: DeltaBase,
+    lease_date: u64,
+    leases: DeltaBase,
 }

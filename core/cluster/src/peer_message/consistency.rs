@@ -5,12 +5,13 @@
 
 use super::{PeerMessage, PeerPayload};
 use crate::exchange::ToData;
+use crate::lease::LeaseCall;
 use crate::limits;
 use crate::replication::{ReplicationEntry, ToReplica};
 use crate::resync::VisibleList;
 use crate::slots::SlotCount;
 use rollcall_protocol::model::names::{DataInfoId, RegisterId};
-use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::model::publisher::{OVERHEAD_BYTES, Publisher};
 
 impl PeerMessage {
     /// Whether every service in a message for a data shard belongs to the message's slot, and every publisher is filed under its own id and
@@ -31,8 +32,12 @@ impl PeerMessage {
                 resync.claims.iter().all(|(id, it)| is_in_slot(id) && fits(id, it))
                     && resync.removed.iter().all(|(id, ..)| is_in_slot(id))
                     && are_lists_valid(&resync.visible)
+                    && resync
+                        .leases
+                        .iter()
+                        .all(|it| is_in_slot(&it.service) && call_fits(&it.service, &it.call))
             }
-            PeerPayload::RecoveryResponse(lists) => are_lists_valid(lists),
+            PeerPayload::RecoveryResponse(lists, _) => are_lists_valid(lists),
             PeerPayload::ToReplica(
                 ToReplica::SnapshotPart { entries, .. } | ToReplica::Entries { entries, .. },
             ) => {
@@ -43,6 +48,7 @@ impl PeerMessage {
             | PeerPayload::Deadlines(_)
             | PeerPayload::CopyResponse(_)
             | PeerPayload::Causes(_)
+            | PeerPayload::LeaseDates(_)
             | PeerPayload::ToSession(_)
             | PeerPayload::ResyncRequest
             | PeerPayload::MemoryStatus { .. }
@@ -67,6 +73,7 @@ fn is_request_valid(message: &ToData) -> bool {
             let mut instances = batch.stored.iter().chain(&batch.reserved);
             instances.all(|it| it.holder == batch.holder && fits(data_info_id, it))
         }
+        ToData::Lease { data_info_id, call, .. } => call_fits(data_info_id, call),
         ToData::Interest { .. }
         | ToData::NoInterest { .. }
         | ToData::Version { .. }
@@ -83,6 +90,13 @@ fn is_entry_valid(entry: &ReplicationEntry) -> bool {
 
 fn is_claim_on(id: &DataInfoId, register_id: &RegisterId, publisher: &Publisher) -> bool {
     publisher.register_id == *register_id && fits(id, publisher)
+}
+
+fn call_fits(id: &DataInfoId, call: &LeaseCall) -> bool {
+    call.action.terms().is_none_or(|terms| {
+        let names = id.len() + call.id.text_bytes() + terms.zone.len();
+        names + terms.boxes.bytes().len() + OVERHEAD_BYTES <= limits::JOURNAL_RECORD_BYTES_MAX
+    })
 }
 
 /// A publisher's weight includes a fixed overhead that exceeds the fixed part of its journal record.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::exchange::Token;
+use crate::lease::SlotDates;
 use crate::limits;
 use crate::replication::{Position, ReplicatedRegistration, ReplicationEntry, ToReplica};
 use rollcall_protocol::model::names::DataInfoId;
@@ -116,6 +117,7 @@ impl RetainedPuts {
             after: if is_complete { after } else { unreachable },
             to,
             entries,
+            lease_dates: SlotDates::default(),
         }
     }
 

@@ -5,6 +5,7 @@ use std::ops::{Add, AddAssign, SubAssign};
 use std::sync::Arc;
 
 use crate::exchange::{DatumChange, ToData, ToSession};
+use crate::lease::LeaseCall;
 use crate::peer_message::{PeerMessage, PeerPayload};
 use crate::replication::{ReplicatedRegistration, ToReplica};
 use crate::resync::VisibleList;
@@ -63,10 +64,13 @@ impl Size {
             PeerPayload::Resync(resync) => {
                 let claims = resync.claims.iter().map(|it| Self::of_publisher(&it.1));
                 let removed = resync.removed.iter().map(|it| Self::of_removal(&it.1));
-                Self::of_lists(&resync.visible) + claims.chain(removed).sum()
+                let leases = resync.leases.iter().map(|it| Self::of_call(&it.call));
+                Self::of_lists(&resync.visible) + claims.chain(removed).chain(leases).sum()
             }
-            PeerPayload::RecoveryResponse(lists) => Self::of_lists(lists),
+            PeerPayload::RecoveryResponse(lists, _) => Self::of_lists(lists),
             PeerPayload::CopyResponse(list) => Self::of_lists(std::slice::from_ref(list)),
+            PeerPayload::ToData(ToData::Lease { call, .. }) => Self::of_call(call),
+            PeerPayload::LeaseDates(dates) => Self::current(size_of_val(dates.as_slice())),
             _ => Self::default(),
         };
         HEADER + content
@@ -98,6 +102,11 @@ impl Size {
     fn of_publisher(publisher: &Arc<Publisher>) -> Self {
         let id_bytes = publisher.register_id.text_bytes();
         Self::current(PUBLISHER_BYTES + id_bytes + publisher.pushed_bytes())
+    }
+
+    fn of_call(call: &LeaseCall) -> Self {
+        let value_bytes = call.action.terms().map_or(0, |terms| terms.boxes.bytes().len());
+        Self::current(PUBLISHER_BYTES + call.id.text_bytes() + value_bytes)
     }
 
     fn of_removal(id: &RegisterId) -> Self {

@@ -33,13 +33,17 @@ impl Subject {
                 Self::Registration(data_info_id.clone(), register_id.clone())
             }
             PeerPayload::ToData(
-                ToData::Version { .. } | ToData::Batch { .. } | ToData::CheckCopy { .. },
+                ToData::Version { .. }
+                | ToData::Batch { .. }
+                | ToData::CheckCopy { .. }
+                | ToData::Lease { .. },
             )
             | PeerPayload::ToSession(
                 ToSession::Deregistered { .. }
                 | ToSession::Version { .. }
                 | ToSession::BatchDone { .. }
                 | ToSession::CopyChecked { .. }
+                | ToSession::LeaseDone { .. }
                 | ToSession::Report(_),
             ) => {
                 return None;
@@ -52,7 +56,7 @@ impl Subject {
             PeerPayload::Resync(_) => Self::Resync(slot),
             PeerPayload::ResyncRequest => Self::ResyncRequest(slot),
             PeerPayload::RecoveryRequest { .. } => Self::RecoveryRequest(slot),
-            PeerPayload::RecoveryResponse(_) => Self::RecoveryResponse(slot),
+            PeerPayload::RecoveryResponse(..) => Self::RecoveryResponse(slot),
             PeerPayload::MemoryStatus { .. } => Self::MemoryStatus,
             _ => return None,
         })

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::exchange::{Batch, DatumChange, ToData, ToSession, Token};
+use crate::lease::{LeaseAction, LeaseCall, LeaseCaller, LeaseDate, SlotDates, Standing};
 use crate::replication::{
     Position, ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ToReplica,
 };
@@ -83,6 +84,7 @@ fn entries(after: u64, to: u64, publishers: &[Arc<Publisher>]) -> PeerPayload {
                 is_held: false,
             }]
             .into(),
+            lease: None,
         }),
     });
     PeerPayload::ToReplica(ToReplica::Entries {
@@ -90,6 +92,7 @@ fn entries(after: u64, to: u64, publishers: &[Arc<Publisher>]) -> PeerPayload {
         after: Position(after),
         to: Position(to),
         entries: entries.collect(),
+        lease_dates: SlotDates::default(),
     })
 }
 
@@ -284,4 +287,40 @@ fn a_message_is_a_backlog_until_it_is_written() {
     assert!(queue.pop().is_some() && queue.has_backlog());
     queue.on_written();
     assert!(!queue.has_backlog());
+}
+
+#[test]
+fn merged_entries_have_the_latest_dates_of_leases() {
+    let dated = |after, to, (latest, ended)| {
+        let mut payload = entries(after, to, &[]);
+        if let PeerPayload::ToReplica(ToReplica::Entries { lease_dates, .. }) = &mut payload {
+            *lease_dates = SlotDates { latest: LeaseDate(latest), ended: LeaseDate(ended) };
+        }
+        payload
+    };
+
+    let sent = merged([dated(1, 2, (5, 3)), dated(2, 3, (7, 6)), dated(3, 4, (0, 0))]);
+
+    assert_eq!(sent, [dated(1, 4, (7, 6))]);
+}
+
+#[test]
+fn the_calls_about_a_lease_are_not_merged() {
+    let call = Arc::new(LeaseCall {
+        id: RegisterId::new("p"),
+        unscoped_id: None,
+        caller: LeaseCaller::default(),
+        peer: SocketAddr::from(([10, 0, 0, 1], 12_200)),
+        action: LeaseAction::End,
+    });
+    let calls = [1, 2].map(|number| {
+        PeerPayload::ToData(ToData::Lease {
+            data_info_id: service("s"),
+            token: Token(number),
+            call: Arc::clone(&call),
+            standing: Standing::Waiting { ticket: LeaseDate(number) },
+        })
+    });
+
+    assert_eq!(merged(calls.clone()), calls);
 }

@@ -90,11 +90,15 @@ impl WaitingMessage {
                 }
             }
             (
-                PeerPayload::ToReplica(ToReplica::Entries { to: position, .. }),
-                PeerPayload::ToReplica(ToReplica::Entries { to, entries, .. }),
+                PeerPayload::ToReplica(ToReplica::Entries {
+                    to: position, lease_dates: dates, ..
+                }),
+                PeerPayload::ToReplica(ToReplica::Entries { to, entries, lease_dates, .. }),
             ) => {
                 merged.add_entries(entries, size);
                 *position = *to;
+                dates.latest = dates.latest.max(lease_dates.latest);
+                dates.ended = dates.ended.max(lease_dates.ended);
             }
             _ => {}
         }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::assigner::TargetAssignment;
 use super::{InvalidSlotCount, Slot, SlotCount};
+use crate::history::SlotOwners;
 use crate::link::Roles;
 use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeId};
 
@@ -283,6 +284,12 @@ impl SlotRow {
     pub fn holders(&self) -> impl Iterator<Item = NodeId> + Clone + '_ {
         let followers = self.followers.iter().map(|follower| follower.node);
         [self.owner].into_iter().chain(self.first_replica).chain(followers)
+    }
+}
+
+impl SlotOwners for SlotTable {
+    fn of(&self, service: &DataInfoId) -> NodeId {
+        self.row(self.slot_of(service)).owner
     }
 }
 

@@ -1,26 +1,8 @@
-//! How a client has proved that it holds a key, and whether that proof still counts.
-//!
-//! A connection or a lease outlasts the request that has authenticated it. It keeps the proof, and has the
-//! permissions of its key only as long as the key accepts that proof.
+//! Whether the proof with which a client has shown that it holds a key still counts.
 
-use serde::{Deserialize, Serialize};
+pub use rollcall_protocol::model::proof::Proof;
 
 use super::{AccessKey, AccessKeys};
-
-/// The credential on which a client's hold of a key rests.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Proof {
-    /// None that can end before the key. Certificates and the authors of stored values have this.
-    #[default]
-    Lasting,
-    /// The secret or password with this time or id, or a token or signature that was made with it.
-    Secret(u64),
-    /// A token that Nacos has signed.
-    NacosToken {
-        /// When its client needs another token, in Unix milliseconds.
-        expires_ms: u64,
-    },
-}
 
 impl AccessKeys {
     /// Whether the named key exists and accepts a proof.

@@ -8,7 +8,7 @@ use crate::encoding::hessian::Text;
 use crate::list_size::health_bytes;
 use crate::model::boxes::BoxEdit;
 use crate::model::publisher::Publisher;
-use crate::nacos::instance::{Instance, InstanceText};
+use crate::nacos::instance::InstanceText;
 use crate::nacos::service_info::is_protected;
 
 use super::edits::without_health;
@@ -42,13 +42,6 @@ impl State {
     fn all_of(publisher: &Publisher) -> impl Iterator<Item = Self> {
         publisher.boxes.texts().flatten().filter_map(Self::of)
     }
-}
-
-/// Whether a publisher lives by renewals: it has no socket, and is not a persistent instance.
-pub fn is_lease(publisher: &Publisher) -> bool {
-    let (connection, texts) = (publisher.holder.connect_id, publisher.boxes.texts().flatten());
-    let mut instances = texts.filter_map(|it| Instance::parse(&it.to_string_lossy()));
-    connection.is_virtual() && !connection.is_grpc() && instances.all(|it| it.ephemeral)
 }
 
 /// Whether a publisher has a disabled or unhealthy instance. For most, one byte search decides.

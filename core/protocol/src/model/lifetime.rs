@@ -16,9 +16,9 @@ pub enum Lifetime {
     SlowClient(Seconds),
     /// A lease with this TTL.
     Lease(Seconds),
-    /// A lease that has lost its home, and has this much time left.
+    /// A lease that was restored from a journal, and has this much time left.
     LeaseLeft(Seconds),
-    /// Like `Default`, for a Nacos instance whose heartbeats describe another weight or other metadata than it has.
+    /// Like `Default`, for a Nacos instance whose heartbeats may describe another weight or other metadata than it has.
     Edited(HeartbeatDigest),
 }
 

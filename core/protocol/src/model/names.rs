@@ -60,7 +60,7 @@ struct DataInfoIdParts {
     text: Box<str>,
 }
 
-/// The serialized form, used for operators' stored values and in lease messages.
+/// The serialized form, used for operators' stored values and for the stored writes of leases.
 #[derive(Serialize, Deserialize)]
 struct StoredParts<'a> {
     ring_hash: u64,

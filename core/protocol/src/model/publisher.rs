@@ -120,7 +120,6 @@ impl Holder {
     pub const UNKNOWN: Self = Self { incarnation: 1, ..Self::RESTORED };
 
     /// The holder of a persistent instance, which the owner of its slot lists without a session.
-    /// Earlier releases take it for a virtual connection of a session that is down.
     pub const OWNER: Self = Self {
         incarnation: 2,
         connect_id: ConnectId {
@@ -130,6 +129,14 @@ impl Holder {
         },
         ..Self::RESTORED
     };
+
+    /// The holder of a lease, which the owner lists without a session too. The stamp of its precedence is its date.
+    pub const LEASE: Self = Self { node: NodeId(u64::MAX), ..Self::OWNER };
+
+    /// Returns whether the owner of the slot holds the claim itself, so that it depends on no session.
+    pub fn is_owner(self) -> bool {
+        self == Self::OWNER || self == Self::LEASE
+    }
 
     /// Returns whether both connections belong to the same incarnation of one session node.
     pub fn is_same_session(self, other: Self) -> bool {

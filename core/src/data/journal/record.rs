@@ -10,6 +10,7 @@ pub(crate) mod samples;
 use std::sync::Arc;
 
 pub use encoding::{BatchEncoder, read};
+use rollcall_cluster::lease::LeaseDate;
 use rollcall_protocol::model::boxes::Boxes;
 use rollcall_protocol::model::lifetime::Registered;
 use rollcall_protocol::model::names::{
@@ -50,6 +51,8 @@ pub enum JournalEntry<'a> {
     },
     /// The last record of a clean shutdown.
     Sealed,
+    /// The latest date of the leases in the slot that starts at this ring hash. The lowest date voids the earlier records.
+    LeaseDate { slot_start: u64, date: LeaseDate },
 }
 
 /// A journal record that was read.
@@ -81,6 +84,8 @@ pub enum Record<'a> {
     },
     /// The last record of a clean shutdown.
     Sealed,
+    /// The latest date of the leases in the slot that starts at this ring hash. The lowest date voids the earlier records.
+    LeaseDate { slot_start: u64, date: LeaseDate },
 }
 
 /// The three parts of a dataInfoId. The default instance id and group, which most services use, are
@@ -198,6 +203,7 @@ impl<'a> JournalEntry<'a> {
             }
             Self::VersionLimit { version } => Record::VersionLimit { version },
             Self::Sealed => Record::Sealed,
+            Self::LeaseDate { slot_start, date } => Record::LeaseDate { slot_start, date },
         }
     }
 }
@@ -210,7 +216,7 @@ impl Record<'_> {
             | Self::Removed { version, .. }
             | Self::Empty { version, .. }
             | Self::VersionLimit { version } => Some(version),
-            Self::Sealed => None,
+            Self::Sealed | Self::LeaseDate { .. } => None,
         }
     }
 }
@@ -343,7 +349,7 @@ mod tests {
         service: &'a DataInfoId,
         publisher: &'a Publisher,
         version: u64,
-    ) -> [JournalEntry<'a>; 5] {
+    ) -> [JournalEntry<'a>; 6] {
         let put = put(service, publisher, version);
         let version = DatumVersion::new(version);
         [
@@ -352,6 +358,7 @@ mod tests {
             JournalEntry::empty(service, version),
             JournalEntry::VersionLimit { version },
             JournalEntry::Sealed,
+            JournalEntry::LeaseDate { slot_start: version.number(), date: LeaseDate(300) },
         ]
     }
 
@@ -396,7 +403,7 @@ mod tests {
             boxes: ["x", ""].into_iter().collect(),
         };
         let version = 0x0123_4567_89ab_cdef;
-        let [put, removed, empty, limit, sealed] = one_of_each(&service, &publisher, version);
+        let [put, removed, empty, limit, sealed, date] = one_of_each(&service, &publisher, version);
 
         let number = b"\xfd\xde\x9b\x57\x13\xcf\x8a\x46\x02";
         let name = b"\x01\x01a\x01b\x01c";
@@ -414,6 +421,7 @@ mod tests {
         let encoded_limit = b"\x01\x04\xfd\xef\xcd\xab\x89\x67\x45\x23\x01";
         assert_eq!(encoded(&[limit]), encoded_limit);
         assert_eq!(encoded(&[sealed]), [1, 5]);
+        assert_eq!(encoded(&[date]), b"\x01\x06\xfd\xef\xcd\xab\x89\x67\x45\x23\x01\xfb\x2c\x01");
     }
 
     #[test]

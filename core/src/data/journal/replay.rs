@@ -11,8 +11,10 @@
 //! cache while it is sorted.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rollcall_cluster::lease::LeaseDate;
 use rollcall_protocol::model::names::{DataInfoId, Interner, RegisterId};
 use rollcall_protocol::model::publisher::{Precedence, Publisher};
 use rollcall_protocol::model::version::DatumVersion;
@@ -29,6 +31,7 @@ pub struct Replay {
     services: Vec<(DataInfoId, DatumVersion)>,
     /// One bucket for each group of consecutive services.
     buckets: Vec<ReplayBucket>,
+    lease_dates: BTreeMap<u64, LeaseDate>,
     highest: DatumVersion,
     records: u64,
 }
@@ -40,6 +43,8 @@ pub struct Replayed {
     pub services: Vec<ReplayedService>,
     /// The removed publishers whose records show a version above the first, oldest removal first.
     pub removed: Vec<RemovedPublisher>,
+    /// The latest date of the leases in each slot, by the ring hash at which that starts.
+    pub lease_dates: BTreeMap<u64, LeaseDate>,
     /// The highest version of all records, including version limits and other shards' services. New
     /// versions must be above it.
     pub highest: DatumVersion,
@@ -101,6 +106,7 @@ impl Replay {
             indexes: seed.map(),
             services: Vec::new(),
             buckets: Vec::new(),
+            lease_dates: BTreeMap::new(),
             highest: DatumVersion::UNKNOWN,
             records: 0,
         }
@@ -149,7 +155,14 @@ impl Replay {
                     self.drop_service(service);
                 }
             }
-            Record::VersionLimit { .. } | Record::Sealed => {}
+            &Record::LeaseDate { slot_start, date: LeaseDate::LOWEST } => {
+                self.lease_dates.remove(&slot_start);
+            }
+            &Record::LeaseDate { slot_start, date } if is_mine(slot_start) => {
+                let latest = self.lease_dates.entry(slot_start).or_default();
+                *latest = date.max(*latest);
+            }
+            Record::VersionLimit { .. } | Record::Sealed | Record::LeaseDate { .. } => {}
         }
     }
 
@@ -199,6 +212,7 @@ impl Replay {
         Replayed {
             services,
             removed,
+            lease_dates: self.lease_dates,
             highest: self.highest,
             records: self.records,
             skipped_services,
@@ -506,5 +520,30 @@ mod tests {
 
             assert_eq!(*replayed.services[0].publishers[0], after);
         }
+    }
+
+    /// The dates that these records leave in a shard that has the slots below 100.
+    fn lease_dates(records: &[(u64, u64)]) -> Vec<(u64, u64)> {
+        let entry =
+            |&(slot_start, date)| JournalEntry::LeaseDate { slot_start, date: LeaseDate(date) };
+        let lines = Vec::from_iter(records.iter().map(|record| line(&entry(record))));
+        let dates = replayed_if(&lines, |hash| hash < 100).lease_dates;
+        dates.into_iter().map(|(slot_start, date)| (slot_start, date.0)).collect()
+    }
+
+    #[test]
+    fn the_latest_lease_date_of_each_slot_wins() {
+        assert_eq!(lease_dates(&[(0, 5), (50, 2), (0, 9), (0, 7)]), [(0, 9), (50, 2)]);
+    }
+
+    #[test]
+    fn the_lowest_lease_date_voids_the_earlier_records_of_its_slot() {
+        assert_eq!(lease_dates(&[(0, 9), (50, 2), (0, 0)]), [(50, 2)]);
+        assert_eq!(lease_dates(&[(0, 9), (0, 0), (0, 4)]), [(0, 4)]);
+    }
+
+    #[test]
+    fn the_lease_dates_of_other_shards_are_skipped() {
+        assert_eq!(lease_dates(&[(100, 9), (50, 2)]), [(50, 2)]);
     }
 }

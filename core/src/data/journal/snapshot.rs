@@ -7,6 +7,7 @@
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::disk::{DiskOperation, JournalFile};
 use rollcall_protocol::model::names::{Name, RegisterId};
+use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::model::version::VersionClock;
 
 use super::active_segment::ActiveSegment;
@@ -259,6 +260,9 @@ impl Journal {
         let mut active = ActiveSegment::new(&self.header(segment), versions.highest());
         // The version limits in the older segments are removed with them.
         self.version_limit.raise(versions.reserve(now), &mut active);
+        for (&slot_start, &date) in &self.lease_dates {
+            active.append(&JournalEntry::LeaseDate { slot_start, date }, DatumVersion::UNKNOWN);
+        }
         self.active = Some(active);
     }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_cluster::lease::SlotDates;
 use rollcall_cluster::replication::ReplicationEntry;
 use rollcall_cluster::slots::Slot;
 use rollcall_protocol::machine::{Instant, Now};
@@ -48,7 +49,13 @@ impl<'a> ReplicaWriter<'a> {
         datum.set_replicated_version(version);
         if let Some(registration) = step.registration {
             let register_id = registration.register_id;
+            let had_lease = !state.leases.is_empty() && datum.lease_claim(&register_id).is_some();
             let (old, new) = datum.import_claims(&register_id, registration.claims);
+            if let Some(lease) = registration.lease {
+                state.leases.import(now, id, &register_id, *lease);
+            } else if had_lease && datum.lease_claim(&register_id).is_none() {
+                state.leases.on_claim_removed(id, &register_id);
+            }
             state.sums.discard(id);
             state.stored.replace(old.as_deref(), new.as_deref());
             state.datums.on_change(id, old.as_deref(), new.as_deref());
@@ -100,8 +107,21 @@ impl<'a> ReplicaWriter<'a> {
         self.state.empty_datums.on_loaded(now);
     }
 
+    /// Takes the dates that go with the owner's changes. In the journal, they must follow those.
+    #[inline]
+    pub(super) fn apply_lease_dates(&mut self, now: Now, slot_start: u64, dates: SlotDates) {
+        self.state.leases.dates.import(now.wall_ms, slot_start, dates);
+        self.state.journal.raise_lease_date(slot_start, dates.latest);
+    }
+
+    pub(super) fn drop_lease_dates(&mut self, slot_start: u64) {
+        self.state.leases.dates.remove(slot_start);
+        self.state.journal.drop_lease_date(slot_start);
+    }
+
     /// Drops the datums of a slot from memory and from the journal.
-    pub(super) fn drop_slot(&mut self, slot: Slot) {
+    pub(super) fn drop_slot(&mut self, slot: Slot, slot_start: u64) {
+        self.drop_lease_dates(slot_start);
         for (data_info_id, _) in self.take_slot(slot) {
             self.state.journal.drop_service(&data_info_id);
         }
@@ -117,6 +137,9 @@ impl<'a> ReplicaWriter<'a> {
                 continue;
             };
             state.sums.discard(&data_info_id);
+            for claim in datum.lease_claims() {
+                state.leases.on_claim_removed(&data_info_id, &claim.register_id);
+            }
             state.stored.subtract(datum.publishers());
             state.retention.remove_datum(&datum, &mut state.capacity);
             for publisher in datum.publishers().iter() {

@@ -55,6 +55,8 @@ impl ShardIdentity {
 #[derive(Debug)]
 pub(in crate::data) struct ShardCluster {
     pub(super) identity: ShardIdentity,
+    /// The time of the current event or timeout.
+    pub(super) now: Instant,
     pub(super) table: Arc<SlotTable>,
     pub(in crate::data) memory: ClusterMemory,
     pub(super) returning: ReturningPublishers,
@@ -135,6 +137,7 @@ impl ShardCluster {
         let slots = usize::from(table.count().get()).div_ceil(usize::from(identity.cores));
         Self {
             identity,
+            now: Instant::default(),
             memory: ClusterMemory::new(budget, identity, &table),
             table,
             roles: (0..slots).map(|_| SlotRoles::default()).collect(),
@@ -255,6 +258,11 @@ impl ShardCluster {
     pub(super) fn complete_slots(&self) -> Vec<Slot> {
         let slots = self.local_slots();
         slots.filter(|&slot| self.is_complete_owner(slot)).collect()
+    }
+
+    /// The ring hash at which a slot starts. It names the slot among the dates of leases.
+    pub(super) fn start_of(&self, slot: Slot) -> u64 {
+        *self.table.count().hashes(slot).start()
     }
 
     pub(super) fn is_complete_owner(&self, slot: Slot) -> bool {
@@ -404,6 +412,26 @@ impl Topology for ShardCluster {
 
     fn slot_of(&self, data_info_id: &DataInfoId) -> Option<Slot> {
         Some(self.table.slot_of(data_info_id))
+    }
+
+    fn slot_start(&self, data_info_id: &DataInfoId) -> u64 {
+        self.start_of(self.table.slot_of(data_info_id))
+    }
+
+    fn is_blocked(&self, data_info_id: &DataInfoId, unreachable: &[NodeId]) -> bool {
+        let row = self.table.row(self.table.slot_of(data_info_id));
+        let mut awaited = row.first_replica.into_iter().chain(row.learner().map(|it| it.node));
+        self.table.sessions().is_empty() || awaited.any(|node| unreachable.contains(&node))
+    }
+
+    fn send_at_once(
+        &mut self,
+        slot: Option<Slot>,
+        session: NodeCore,
+        message: ToSession,
+        out: &mut Vec<Effect>,
+    ) {
+        out.extend(slot.and_then(|slot| self.to_session(slot, session, message)));
     }
 
     fn epoch_of(&self, data_info_id: &DataInfoId) -> Option<u64> {

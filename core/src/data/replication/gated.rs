@@ -64,6 +64,7 @@ fn shows_absence(message: &ToSession) -> bool {
         }
         ToSession::Done { .. }
         | ToSession::BatchDone { .. }
+        | ToSession::LeaseDone { .. }
         | ToSession::Report(_)
         | ToSession::Unchanged { .. }
         | ToSession::Deregistered { .. }

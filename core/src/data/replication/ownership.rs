@@ -24,6 +24,7 @@ use super::dirty::{DirtyEntries, DirtyEntry, RetainedPut};
 use super::previous_replicas::{OwnCopy, PreviousReplicaQuery};
 use super::survivors::SurvivorReports;
 use super::unreplicated::UnreplicatedMessages;
+use crate::data::leases::Inheritance;
 use crate::data::outbox::PendingInterest;
 use crate::limits;
 
@@ -88,6 +89,7 @@ pub(super) struct Ownership {
     pub(super) reports: SurvivorReports,
     /// The versions that this node had at the takeover, if it may lack updates.
     pub(super) inherited: BTreeMap<DataInfoId, DatumVersion>,
+    pub(super) leases: Inheritance,
     /// Requests for lists that arrived before the owner was complete.
     pub(super) pending_interests: Vec<PendingInterest>,
     /// Messages to sessions, each waiting until the first replica has its position.
@@ -154,6 +156,7 @@ impl Ownership {
             queued_input: VecDeque::new(),
             reports: SurvivorReports::default(),
             inherited: BTreeMap::new(),
+            leases: Inheritance::default(),
             pending_interests: Vec::new(),
             unreplicated: UnreplicatedMessages::default(),
             deferred_notices: BTreeSet::new(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rollcall_cluster::exchange::Denial;
 use rollcall_cluster::history::Cause;
+use rollcall_cluster::lease::LeaseDate;
 use rollcall_cluster::replication::{
     ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ShortList,
 };
@@ -98,15 +99,15 @@ impl<'a> Reconciler<'a> {
     }
 
     /// Completes the data of an owner that may lack updates. `inherited` has the versions that
-    /// this node had at the takeover.
+    /// this node had at the takeover. Returns the versions of the lists that it takes from other nodes.
     pub(super) fn apply_reports(
         &mut self,
         now: Now,
         reports: SurvivorReports,
         inherited: &BTreeMap<DataInfoId, DatumVersion>,
         own_copy: OwnCopy,
-    ) {
-        let conclusions = reports.conclude();
+    ) -> BTreeMap<DataInfoId, DatumVersion> {
+        let (conclusions, mut adopted) = (reports.conclude(), BTreeMap::new());
         for (data_info_id, publisher) in &conclusions.admitted {
             self.admit(now, data_info_id, publisher);
         }
@@ -123,8 +124,12 @@ impl<'a> Reconciler<'a> {
                 // Lists of equal version are merged.
                 own = own.min(list.newest.version);
             }
+            if own < list.newest.version {
+                adopted.insert(list.newest.data_info_id.clone(), list.newest.version);
+            }
             self.adopt(now, list.newest, own);
         }
+        adopted
     }
 
     /// Lets a hidden claim be listed, unless a higher version was removed.
@@ -267,8 +272,12 @@ impl<'a> Reconciler<'a> {
         let datum = self.writer.state.datums.get_or_insert(data_info_id);
         let mut claims = datum.export_claims(&register_id).into_vec();
         edit(&mut claims);
-        let registration =
-            ReplicatedRegistration { register_id, tombstone: None, claims: claims.into() };
+        let registration = ReplicatedRegistration {
+            register_id,
+            tombstone: None,
+            claims: claims.into(),
+            lease: None,
+        };
         let step = ReplicationEntry {
             data_info_id: data_info_id.clone(),
             // In the journal, this must rank above what sessions have resynced meanwhile.
@@ -289,8 +298,13 @@ fn add_unless_superseded(claims: &mut Vec<ReplicatedClaim>, publisher: Arc<Publi
     let is_same_session =
         |it: &ReplicatedClaim| it.publisher.holder.is_same_session(publisher.holder);
     let supersedes = |it: &ReplicatedClaim| {
-        it.publisher.precedence >= publisher.precedence
-            && (is_same_session(it) || publisher.awaits_client())
+        let is_as_new = match LeaseDate::of(&it.publisher).zip(LeaseDate::of(&publisher)) {
+            Some((own, adopted)) => {
+                own > adopted || own == adopted && it.publisher.boxes == publisher.boxes
+            }
+            None => it.publisher.precedence >= publisher.precedence,
+        };
+        is_as_new && (is_same_session(it) || publisher.awaits_client())
     };
     if !claims.iter().any(supersedes) {
         claims.retain(|it| !it.publisher.awaits_client() && !is_same_session(it));

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rollcall_cluster::lease::SlotDates;
 use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_cluster::replication::{ReplicationGap, StreamResume, ToReplica};
 use rollcall_cluster::slots::Slot;
@@ -61,6 +62,7 @@ impl<'a> RepairHandler<'a> {
         let owned = self.cluster.owned(slot).filter(|it| it.is_complete())?;
         let stream = owned.streams.active().find(|it| it.node == node)?;
         let content = PeerPayload::ToReplica(ToReplica::Entries {
+            lease_dates: SlotDates::default(),
             attempt: stream.attempt,
             after: owned.position(),
             to: owned.position(),

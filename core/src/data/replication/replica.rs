@@ -94,7 +94,7 @@ impl ReplicaProgress {
     /// Handles a message from the owner, and returns what to apply.
     pub(super) fn receive(&mut self, message: ToReplica) -> ReplicaUpdate {
         match message {
-            ToReplica::SnapshotPart { attempt, number, entries, through } => {
+            ToReplica::SnapshotPart { attempt, number, entries, through, .. } => {
                 if attempt < self.attempt {
                     return ReplicaUpdate::Nothing;
                 }
@@ -115,7 +115,7 @@ impl ReplicaProgress {
                     None => ReplicaUpdate::Nothing,
                 }
             }
-            ToReplica::Entries { attempt, after, to, entries } => match self.position {
+            ToReplica::Entries { attempt, after, to, entries, .. } => match self.position {
                 _ if attempt < self.attempt => ReplicaUpdate::Nothing,
                 Some(position) if attempt == self.attempt && to <= position => {
                     ReplicaUpdate::Duplicate
@@ -132,6 +132,8 @@ impl ReplicaProgress {
 
 #[cfg(test)]
 mod tests {
+    use rollcall_cluster::lease::SlotDates;
+
     use super::*;
 
     fn new_replica() -> ReplicaProgress {
@@ -143,6 +145,7 @@ mod tests {
             attempt,
             number,
             entries: Vec::new(),
+            lease_dates: SlotDates::default(),
             through: through.map(Position),
         }
     }
@@ -153,6 +156,7 @@ mod tests {
             after: Position(after),
             to: Position(to),
             entries: Vec::new(),
+            lease_dates: SlotDates::default(),
         }
     }
 

@@ -21,6 +21,7 @@ use super::dirty::RetainedEntries;
 use super::ownership::{Ownership, ReplicaStream};
 use crate::data::datum::Datum;
 use crate::data::history::ShardHistory;
+use crate::data::leases::LeaseTable;
 use crate::data::retention::Retention;
 use crate::data::store::DatumStore;
 use crate::data::{Effect, ShardState};
@@ -28,10 +29,12 @@ use crate::limits;
 
 /// Sends the replication streams of a shard. It only reads the datums.
 pub(super) struct StreamSender<'a> {
+    now: Instant,
     cluster: &'a mut ShardCluster,
     datums: &'a DatumStore,
     tombstones: &'a Tombstones,
     retention: &'a Retention,
+    leases: &'a LeaseTable,
     history: &'a mut ShardHistory,
     /// The queue of datums that need a notice. Deferred notices return to it.
     changed: &'a mut VecDeque<DataInfoId>,
@@ -40,6 +43,8 @@ pub(super) struct StreamSender<'a> {
 impl<'a> StreamSender<'a> {
     pub(super) fn new(state: &'a mut ShardState, cluster: &'a mut ShardCluster) -> Self {
         Self {
+            now: cluster.now,
+            leases: &state.leases,
             cluster,
             datums: &state.datums,
             tombstones: &state.tombstones,
@@ -114,6 +119,7 @@ impl<'a> StreamSender<'a> {
             entries.push(entry);
         }
         let hints = self.history.take_for_replicas(&entries);
+        let lease_dates = self.leases.dates.export(self.cluster.start_of(slot));
         let mut in_full = SmallVec::<ReplicaStream, 4>::new();
         for stream in streams {
             if !hints.is_empty() {
@@ -134,6 +140,7 @@ impl<'a> StreamSender<'a> {
                 after,
                 to,
                 entries,
+                lease_dates,
             });
             out.push(self.cluster.to_peer(stream.node, slot, epoch, content));
         }
@@ -269,6 +276,7 @@ impl<'a> StreamSender<'a> {
                 number,
                 entries,
                 through,
+                lease_dates: self.leases.dates.export(self.cluster.start_of(slot)),
             });
             out.push(self.cluster.to_peer(stream.node, slot, epoch, content));
         }
@@ -320,6 +328,9 @@ impl<'a> StreamSender<'a> {
         let registration = register_id.map(|register_id| ReplicatedRegistration {
             tombstone: self.tombstones.find(&data_info_id, &register_id),
             claims: datum.map_or_else(ShortList::new, |datum| datum.export_claims(&register_id)),
+            lease: datum
+                .filter(|it| !self.leases.is_empty() && it.lease_claim(&register_id).is_some())
+                .and_then(|_| self.leases.export(self.now, &data_info_id, &register_id)),
             register_id,
         });
         ReplicationEntry {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rollcall_cluster::digest::ClaimDigest;
 use rollcall_cluster::exchange::ToData;
+use rollcall_cluster::lease::LeaseDate;
 use rollcall_cluster::peer_message::PeerPayload;
 use rollcall_cluster::replication::Position;
 use rollcall_cluster::resync::{Resync, VisibleList};
@@ -23,6 +24,7 @@ use super::previous_replicas::{InterruptedWait, OwnCopy};
 use super::reconcile::Reconciler;
 use super::replica::ReplicaProgress;
 use super::streams::StreamSender;
+use crate::data::leases::{Inheritance, Succession};
 use crate::data::persistent::PersistentWriter;
 use crate::data::{Effect, ShardState, ShardWriter};
 use crate::limits;
@@ -200,7 +202,9 @@ impl<'a> TakeoverHandler<'a> {
         let is_handover = self.cluster.owned(slot).is_some_and(|owned| {
             owned.is_complete() && row.handoff_from == Some(me) && row.epoch == owned.epoch.next()
         });
+        let services = self.state.datums.ids_in_slot(slot);
         if is_handover {
+            services.iter().for_each(|service| self.writer().leases().mark_dirty(service));
             self.sender().send_changes(slot, out);
         }
         self.cluster.dirty.remove(&slot);
@@ -232,7 +236,8 @@ impl<'a> TakeoverHandler<'a> {
             self.cluster.interrupted_waits.insert(slot, wait);
         }
         self.state.outbox.discard_slot(slot, &self.cluster.table);
-        for data_info_id in self.state.datums.ids_in_slot(slot) {
+        for data_info_id in services {
+            self.writer().leases().give_up(&data_info_id);
             if let Some(datum) = self.state.datums.get_mut(&data_info_id) {
                 datum.end_ownership();
             }
@@ -301,7 +306,7 @@ impl<'a> TakeoverHandler<'a> {
         now: Now,
         slot: Slot,
         node: NodeId,
-        resync: Resync,
+        mut resync: Resync,
         out: &mut Vec<Effect>,
     ) {
         let Some(incarnation) = self.cluster.table.session(node) else {
@@ -310,13 +315,20 @@ impl<'a> TakeoverHandler<'a> {
         if let Some(reports) = self.cluster.reports_mut(slot) {
             reports.add_departures(&resync);
         }
+        let session = NodeCore { node, ..self.cluster.identity.me };
+        let writes = std::mem::take(&mut resync.leases).into_iter().map(|write| (session, write));
         let lists = self.reconciler().apply_resync(now, slot, node, incarnation, resync);
         if let Some(owned) = self.cluster.owned_mut(slot)
             && let OwnerPhase::Resyncing { resynced, .. } = &mut owned.phase
         {
             resynced.insert(node, incarnation);
             owned.reports.add_lists(lists);
+            owned.leases.writes.retain(|(sender, _)| *sender != session);
+            owned.leases.writes.extend(writes);
             self.complete_if_resynced(now, slot, out);
+        } else {
+            let late = Inheritance { writes: writes.collect(), ..Inheritance::default() };
+            self.writer().leases().apply_stored(now, late, out);
         }
     }
 
@@ -346,12 +358,14 @@ impl<'a> TakeoverHandler<'a> {
         node: NodeId,
         slot: Slot,
         lists: Vec<VisibleList>,
+        lease_date: LeaseDate,
         out: &mut Vec<Effect>,
     ) {
         if let Some(owned) = self.cluster.owned_mut(slot)
             && owned.is_resyncing()
         {
             owned.reports.add_lists(lists);
+            owned.leases.latest = owned.leases.latest.max(lease_date);
             owned.previous_replicas.on_response(node);
             self.complete_if_resynced(now, slot, out);
         }
@@ -367,12 +381,18 @@ impl<'a> TakeoverHandler<'a> {
     /// Completes a takeover: settles the versions of the lists, starts the replica streams, and
     /// handles the queued input.
     fn complete(&mut self, now: Now, slot: Slot, out: &mut Vec<Effect>) {
-        if let Some(owned) = self.cluster.owned_mut(slot) {
-            let reports = std::mem::take(&mut owned.reports);
-            let inherited = std::mem::take(&mut owned.inherited);
-            let own_copy = owned.own_copy;
-            self.reconciler().apply_reports(now, reports, &inherited, own_copy);
-        }
+        let Some(owned) = self.cluster.owned_mut(slot) else {
+            return;
+        };
+        let (reports, own_copy) = (std::mem::take(&mut owned.reports), owned.own_copy);
+        let inherited = std::mem::take(&mut owned.inherited);
+        let mut leases = std::mem::take(&mut owned.leases);
+        let succession = match owned.base {
+            Some(_) if owned.is_following() => Succession::Handover,
+            Some(_) => Succession::Failover,
+            None => Succession::Recovery,
+        };
+        leases.adopted = self.reconciler().apply_reports(now, reports, &inherited, own_copy);
         VersionKeeper::new(self.state, self.cluster).on_takeover(now, slot);
         for data_info_id in self.state.datums.ids_in_slot(slot) {
             if let Some(datum) = self.state.datums.get_mut(&data_info_id)
@@ -402,6 +422,14 @@ impl<'a> TakeoverHandler<'a> {
         }
         let hashes = self.cluster.table.count().hashes(slot);
         let inherited = self.state.datums.ids_in_slot(slot);
+        self.writer().leases().take_over(
+            now,
+            *hashes.start(),
+            &inherited,
+            succession,
+            leases.latest,
+        );
+        self.writer().leases().apply_stored(now, leases, out);
         PersistentWriter(self.writer()).take_over(now, hashes, inherited);
         for (session, input) in queued {
             self.on_input(now, slot, session, input, out);

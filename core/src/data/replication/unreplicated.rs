@@ -100,6 +100,7 @@ fn request_of(message: &ToSession) -> Option<Request> {
         }
         ToSession::BatchDone { .. }
         | ToSession::Report(_)
+        | ToSession::LeaseDone { .. }
         | ToSession::Notice { .. }
         | ToSession::Deregistered { .. }
         | ToSession::CopyChecked { .. }

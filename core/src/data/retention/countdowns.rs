@@ -1,11 +1,11 @@
-//! Times the awaited publishers that have a [`Lifetime`] of their own: leases that no session node holds, and the
-//! instances of slow clients after a restart.
+//! Times the awaited publishers that have a [`Lifetime`] of their own: the leases and the instances of slow clients that were
+//! restored from a journal.
 //!
-//! Renewals are not stored, so the loss of a lease's home counts as one. From then on, the owner regularly writes a
+//! Renewals are not stored, so a restart counts as one. From then on, the owner regularly writes a
 //! *checkpoint*: the publisher with the time that it has left. That reaches the journal and the replicas like any other
 //! change, so further restarts and slot moves continue the countdown, and need no wall clock.
 //!
-//! After an outage of the session nodes, a TTL begins again. The owner also marks a silent Nacos instance as unhealthy.
+//! The owner also marks a silent Nacos instance as unhealthy.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use rollcall_cluster::history::Cause;
 use rollcall_protocol::machine::{Instant, Now, earliest};
 use rollcall_protocol::model::boxes::Boxes;
 use rollcall_protocol::model::lifetime::Lifetime;
-use rollcall_protocol::model::names::{DataInfoId, NodeCore, RegisterId};
-use rollcall_protocol::model::publisher::{Holder, Publisher};
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::model::publisher::Publisher;
 use rollcall_protocol::nacos::timers::HeartbeatTimer;
 use rollcall_protocol::nacos::{Instance, placeholder};
 use slab::Slab;
@@ -84,7 +84,7 @@ impl Countdowns {
     }
 }
 
-/// Gives a publisher from the journal its time to return. A lease that had no home before the restart gets no more.
+/// Gives a publisher from the journal its time to return. A lease that was not renewed since the previous restart gets no more.
 pub(super) fn on_restored(publisher: &mut Arc<Publisher>, return_grace: Duration) {
     let lifetime = match publisher.registered.lifetime() {
         Lifetime::Default | Lifetime::Edited(_) | Lifetime::LeaseLeft(_) => return,
@@ -99,50 +99,6 @@ pub(super) fn on_restored(publisher: &mut Arc<Publisher>, return_grace: Duration
 /// Whether a publisher is a lease whose client need not have renewed it yet.
 pub(super) fn is_running_lease(publisher: &Publisher) -> bool {
     publisher.registered.lifetime().lease_left() > Some(limits::CHECKPOINT_INTERVAL)
-}
-
-/// Awaits a lost session's lease for the rest of its TTL, if no other session has taken it over in its grace period.
-pub(super) fn try_adopt(
-    writer: &mut ShardWriter<'_, impl Topology>,
-    now: Now,
-    service: &DataInfoId,
-    id: &RegisterId,
-    holder: Holder,
-) -> bool {
-    let retention = &writer.state.retention;
-    let since_outage = retention.lost_sessions.since_outage(now.monotonic, holder);
-    let waited = since_outage.min(retention.return_grace).max(retention.session_grace);
-    let Some(datum) = writer.state.datums.get(service) else {
-        return false;
-    };
-    let Some(claim) = datum.find(id) else {
-        return false;
-    };
-    if !datum.would_lose(id, holder) || claim.registered.lifetime().lease_left() <= Some(waited) {
-        return false;
-    }
-    let lifetime = claim.registered.lifetime().after(waited);
-    let awaited = Publisher { holder: Holder::RESTORED, ..claim.with_lifetime(lifetime) };
-    replace(writer, now, service, awaited);
-    true
-}
-
-/// A session has ended a lease, so the claim of its lost home gets only the grace period.
-pub(in crate::data) fn on_lease_ended(
-    writer: &mut ShardWriter<'_, impl Topology>,
-    now: Now,
-    service: &DataInfoId,
-    id: &RegisterId,
-    sender: NodeCore,
-) {
-    if let Some(datum) = writer.state.datums.get(service)
-        && let Some(claim) = datum.find(id)
-        && claim.registered.lifetime().lease_left().is_some()
-        && !claim.awaits_client()
-        && writer.topology.session_of(claim.holder, sender).is_none()
-    {
-        replace(writer, now, service, claim.with_lifetime(Lifetime::Default));
-    }
 }
 
 /// Writes the checkpoints that are due, and removes the publishers that have no time left.

@@ -13,12 +13,10 @@ use std::time::Duration;
 use rollcall_cluster::exchange::{ClaimEvent, Removal, ToSession};
 use rollcall_cluster::history::Cause;
 use rollcall_cluster::slots::SlotTable;
-use rollcall_protocol::instance_text::is_lease;
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
 use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
 
-use crate::data::claims::is_overdue_lease;
 use crate::data::store::DatumStore;
 use crate::data::topology::Topology;
 use crate::data::{Effect, ShardWriter};
@@ -53,22 +51,6 @@ impl Deregistration {
         })
     }
 
-    /// Informs the sender if it ends a lease that has lost its home, because the client must not get "not found".
-    /// It runs before the removal.
-    pub(in crate::data) fn report_homeless_lease<T: Topology>(
-        &self,
-        writer: &mut ShardWriter<'_, T>,
-        sender: NodeCore,
-        out: &mut Vec<Effect>,
-    ) {
-        if self.is_grpc() || self.precedence != Precedence::UNCLAIMED || self.is_gone(writer) {
-            return;
-        }
-        let (data_info_id, register_id) = (self.service.clone(), self.id.clone());
-        let message = ToSession::report(data_info_id, register_id, ClaimEvent::LeaseFound);
-        writer.topology.route(Effect::ToSession { session: sender, message }, out);
-    }
-
     /// Hides what the client has registered at a node that is cut off, when that node returns.
     fn hide_claims_before<T: Topology>(
         &self,
@@ -84,7 +66,7 @@ impl Deregistration {
         );
     }
 
-    /// The same for a claim that only the clock skew makes newer than the removed one. A lease sends an unclaimed removal for that.
+    /// The same for a claim that only the clock skew makes newer than the removed one.
     fn hide_skewed_claims<T: Topology>(&self, writer: &mut ShardWriter<'_, T>, now: Now) {
         if self.is_grpc()
             && now.monotonic < writer.state.retention.lost_sessions.return_expected_until
@@ -118,7 +100,7 @@ impl Deregistration {
         for claim in claims_to(&writer.state.datums, &self.service, &self.id) {
             let may_be_older =
                 is_unclaimed || claim.precedence.timestamp <= self.latest_timestamp();
-            if claim.holder != Holder::OWNER && may_be_older {
+            if !claim.holder.is_owner() && may_be_older {
                 older.push((claim.holder, claim.precedence));
             }
         }
@@ -163,8 +145,19 @@ impl Deregistration {
         if T::IS_CLUSTER && !is_unclaimed {
             self.hide_skewed_claims(writer, now);
         }
-        // Only the owner knows that the instance is gone everywhere, so that its overrides can end.
-        if is_unclaimed && self.is_gone(writer) {
+        if is_unclaimed {
+            self.report_if_gone(writer, sender, out);
+        }
+    }
+
+    /// Only the owner knows that the instance is gone everywhere, so that its overrides can end.
+    pub(in crate::data) fn report_if_gone<T: Topology>(
+        self,
+        writer: &mut ShardWriter<'_, T>,
+        sender: NodeCore,
+        out: &mut Vec<Effect>,
+    ) {
+        if self.is_gone(writer) {
             let message = ToSession::report(self.service, self.id, ClaimEvent::Gone);
             writer.topology.route(Effect::ToSession { session: sender, message }, out);
         }
@@ -181,10 +174,7 @@ pub(in crate::data) fn end_outdated_claims<T: Topology>(
     hidden: &Publisher,
     out: &mut Vec<Effect>,
 ) {
-    let connection = hidden.holder.connect_id;
-    let has_client = connection.is_grpc()
-        || connection.is_virtual() && is_lease(hidden) && !is_overdue_lease(hidden);
-    if !has_client {
+    if !hidden.holder.connect_id.is_grpc() {
         return;
     }
     // A session backdates a request that has waited for the end of a stall or a partition. Its client may have
@@ -201,14 +191,14 @@ pub(in crate::data) fn end_outdated_claims<T: Topology>(
     };
     let mut outdated = Vec::new();
     for claim in claims_to(&writer.state.datums, service, &hidden.register_id) {
-        if claim.holder != Holder::OWNER
+        if !claim.holder.is_owner()
             && claim.precedence > hidden.precedence
             && is_older(claim.holder)
         {
             outdated.push((claim.holder, claim.precedence, claim.looks_the_same_as(hidden)));
         }
     }
-    let sender = NodeCore { node: hidden.holder.node, core: connection.core };
+    let sender = NodeCore { node: hidden.holder.node, core: hidden.holder.connect_id.core };
     // A request that has waited for a link is not backdated, and its client may be connected to the other session by now.
     let age_ms = now.wall_ms.saturating_sub(hidden.precedence.timestamp.unsigned_abs());
     for (holder, precedence, looks_the_same) in outdated {
@@ -218,7 +208,7 @@ pub(in crate::data) fn end_outdated_claims<T: Topology>(
             holder,
             precedence,
             replaced_by: Some(hidden.holder),
-            is_reported: connection.is_grpc() && sender.node != { holder.node } && !looks_the_same,
+            is_reported: sender.node != { holder.node } && !looks_the_same,
             ends_with_session: age_ms <= limits::REPLACEMENT_AGE_MS_MAX,
         };
         let Some(session) = writer.topology.session_of(holder, sender) else {

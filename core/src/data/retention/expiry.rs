@@ -26,13 +26,11 @@ pub(in crate::data) fn expire_sessions(
     }
     let is_expired =
         |holder| lost.expiry(slot, holder, obstacles).is_some_and(|at| at <= now.monotonic);
-    // Hidden claims go first, so that it is the listed one which may stay for its TTL.
+    // Hidden claims go first, so that none takes the place of the listed one.
     for (service, id, removal) in
         writer.state.datums.removals_in(slot, is_expired, false).into_iter().rev()
     {
-        if !countdowns::try_adopt(writer, now, &service, &id, removal.holder) {
-            writer.remove(now, service, id, &removal, Cause::GraceExpired);
-        }
+        writer.remove(now, service, id, &removal, Cause::GraceExpired);
     }
 }
 
@@ -125,11 +123,10 @@ struct Census {
 impl Census {
     fn take(writer: &ShardWriter<'_, impl Topology>, comeback: Comeback) -> Self {
         let (mut census, topology) = (Self::default(), &*writer.topology);
-        let return_grace = Some(writer.state.retention.return_grace);
         let awaits_sessions = comeback.outage == Outage::SessionTier;
-        let is_lost = |holder| {
+        let is_lost = |holder: Holder| {
             awaits_sessions
-                && holder != Holder::OWNER
+                && !holder.is_owner()
                 && topology.session_of(holder, NodeCore::default()).is_none()
         };
         for (service, datum) in writer.state.datums.iter() {
@@ -144,7 +141,7 @@ impl Census {
                 let has_time = if publisher.awaits_client() {
                     countdowns::is_running_lease(publisher)
                 } else if is_lost(publisher.holder) {
-                    publisher.registered.lifetime().lease_left() > return_grace
+                    false
                 } else {
                     continue;
                 };

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use rollcall_protocol::model::names::{DataInfoId, NodeCore};
-use rollcall_protocol::model::publisher::{Holder, Publisher};
+use rollcall_protocol::model::publisher::Publisher;
 
 use super::comeback::ComebackPhase;
 use crate::data::datum::Datum;
@@ -16,6 +16,8 @@ impl Data {
     /// Returns the first violated invariant of the shard's retention. It reads every claim that the shard owns.
     pub fn check_invariants(&self) -> Result<(), String> {
         check_counts(&self.state)?;
+        let leases = self.served_leases().map(|(service, claim)| (service, &claim.register_id));
+        self.state.leases.check_served(leases)?;
         match self.cluster.as_deref() {
             Some(cluster) => {
                 check_cluster_phases(&self.state)?;
@@ -100,7 +102,7 @@ fn untimed_state(
 ) -> Option<&'static str> {
     let retention = &state.retention;
     let (name, is_timed) = if !claim.awaits_client() {
-        if claim.holder == Holder::OWNER
+        if claim.holder.is_owner()
             || topology.session_of(claim.holder, NodeCore::default()).is_some()
         {
             return None;

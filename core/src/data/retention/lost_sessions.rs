@@ -31,8 +31,6 @@ use crate::limits::{self, ClientTimes};
 pub(in crate::data) struct LostSessions {
     /// The deadlines of the sessions that this shard saw leave the table, also those that have passed.
     lost: BTreeMap<GraceGroup, Instant>,
-    /// When an outage has last started the grace period of each of these again.
-    restarted: BTreeMap<GraceGroup, Instant>,
     /// The deadlines from a slot's owner or from its takeover. They take precedence.
     slots: BTreeMap<Slot, SlotGraces>,
     /// When to look for expired claims in one slot, or in all.
@@ -104,13 +102,7 @@ impl LostSessions {
             *deadline =
                 (*deadline).max(now + client.grace_under(return_grace, limits::RESTART_GRACE));
             self.checks.insert(*deadline, client, None);
-            self.restarted.insert(*group, now);
         }
-    }
-
-    /// For how long the clients of `holder`'s session have been able to return after an outage. Zero without one.
-    pub(super) fn since_outage(&self, now: Instant, holder: Holder) -> Duration {
-        self.restarted.get(&GraceGroup::of(holder)).map_or(Duration::ZERO, |&at| now.since(at))
     }
 
     /// Forgets old deadlines, and those of the sessions in `table`. A session that is up in the same
@@ -120,7 +112,6 @@ impl LostSessions {
         let checked_until = self.next_timeout(Obstacles::default()).map_or(now, |at| at.min(now));
         let is_recent = |deadline| checked_until.since(deadline) < ClientTimes::AFTER_OUTAGE.cap;
         self.lost.retain(|group, deadline| group.is_down(table) && is_recent(*deadline));
-        self.restarted.retain(|group, at| group.is_down(table) && is_recent(*at));
         self.slots.retain(|_, slot| {
             let not_before = slot.not_before;
             slot.sessions.retain(|&(group, deadline)| {

@@ -152,6 +152,7 @@ impl TestDataNodes {
                         self.to_sessions.push((node, to, message.clone()));
                     }
                     PeerPayload::ResyncRequest => self.resync_requests.push(to),
+                    PeerPayload::LeaseDates(_) => {}
                     _ => self.net.push_back((node, to, peer_message)),
                 },
                 Effect::ToMeta(report) => self.reports.push(report),

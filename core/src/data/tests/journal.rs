@@ -100,7 +100,7 @@ pub(super) struct JournaledShard {
     pub(super) now: Now,
     pub(super) disk: ShardTestDisk,
     pending: VecDeque<(DiskQueue, DiskOperation)>,
-    sent: Vec<ToSession>,
+    pub(super) sent: Vec<ToSession>,
     pub(super) reports: Vec<DataReport>,
 }
 
@@ -144,6 +144,7 @@ impl JournaledShard {
         let floor = replayed.highest;
         let mut data = Data::new(Seed(1), floor, Journal::new(options, existing, floor));
         data.recover(now.monotonic, limits::RESTART_GRACE, replayed.services);
+        data.recover_lease_dates(replayed.lease_dates);
         let mut node = Self {
             data,
             now,
@@ -290,6 +291,7 @@ impl JournaledShard {
             ToSession::Done { .. }
             | ToSession::Unchanged { .. }
             | ToSession::BatchDone { .. }
+            | ToSession::LeaseDone { .. }
             | ToSession::Report(_)
             | ToSession::Deregistered { .. }
             | ToSession::CopyChecked { .. }
@@ -659,4 +661,27 @@ fn a_cluster_node_writes_unwatched_changes_at_the_end_of_the_period() {
 
     node.advance(Duration::from_millis(1));
     assert_eq!(node.data.journal().pending_bytes(), 0);
+}
+
+#[test]
+fn a_snapshot_keeps_the_lease_dates_that_are_not_void() {
+    let mut node = JournaledShard::new();
+    for (slot_start, date) in [(0, 7), (50, 3), (0, 9), (0, 8), (90, 4)] {
+        node.data.state.journal.raise_lease_date(slot_start, LeaseDate(date));
+    }
+    node.data.state.journal.drop_lease_date(50);
+    let expected = BTreeMap::from([(0, LeaseDate(9)), (90, LeaseDate(4))]);
+    let mut node = node.kill();
+    assert_eq!(replay(&node.disk).1.lease_dates, expected);
+    let files = node.disk.page_cache.keys().copied();
+    let segments = Vec::from_iter(files.filter(|it| matches!(it, JournalFile::Segment(_))));
+
+    for round in 0..1_000 {
+        node.put("s", publisher("a", 1, round, &format!("{round:04}").repeat(2_000)));
+        node.settle();
+    }
+
+    assert!(segments.iter().all(|it| !node.disk.page_cache.contains_key(it)), "no snapshot");
+    assert_eq!(replay(&node.disk).1.lease_dates, expected);
+    assert_eq!(node.kill().data.lease_date(90).date(), LeaseDate(4));
 }

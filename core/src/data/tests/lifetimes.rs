@@ -87,7 +87,7 @@ fn leases_that_need_no_renewal_yet_keep_no_dead_provider_listed() {
 }
 
 #[test]
-fn an_obstacle_protects_a_lease_without_a_home() {
+fn an_obstacle_protects_a_restored_lease() {
     let mut node = restarted_with([lease("a", 60)]);
 
     node.data.set_obstacle(node.now.monotonic, true);

@@ -74,7 +74,7 @@ fn a_batch_replicates_only_its_changed_instances() {
             _ => 0,
         });
         assert_eq!((requests.count(), entries.sum::<usize>()), (1, 2 * changed));
-        assert!(matches!(cluster.nodes.responses.pop(), Some((_, ClientResponse::Virtual(_)))));
+        assert!(matches!(cluster.nodes.responses.pop(), Some((_, ClientResponse::BatchStored))));
     }
 }
 

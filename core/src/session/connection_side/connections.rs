@@ -32,8 +32,6 @@ pub struct ClientConnection {
     pub(super) unacknowledged: UnacknowledgedIds,
     /// The send buffer is full. Its groups wait until it drains.
     pub(super) is_blocked: bool,
-    /// An operator has dropped its publishers, so the renewal of a lease must not bring them back.
-    pub(super) is_disabled: bool,
     /// A timer to check its unacknowledged pushes is already set.
     pub(super) ack_check_due: bool,
     /// The home cores that received a publisher of this connection, and must learn when it closes.
@@ -153,7 +151,6 @@ impl ConnectionTable {
             groups: Vec::new(),
             unacknowledged: Vec::new(),
             is_blocked: false,
-            is_disabled: false,
             ack_check_due: false,
             homes: CoreSet::default(),
             subscriptions: 0,

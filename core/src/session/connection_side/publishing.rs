@@ -14,9 +14,7 @@ use super::index::ConnectionIndex;
 use super::{ConnectionSide, HomeMessage};
 use crate::limits;
 use crate::session::context::SessionContext;
-use crate::session::core_message::{
-    BatchCall, RequestOrigin, ServiceRefusal, ToHome, VirtualOutcome,
-};
+use crate::session::core_message::{BatchCall, RequestOrigin, ServiceRefusal, ToHome};
 use crate::session::refusal::RefusalReason;
 use crate::session::request::{BatchInstance, BatchRequest, RegistrationInfo};
 use crate::session::response::{ClientResponse, RegistrationKind};
@@ -64,26 +62,6 @@ impl ConnectionSide {
         });
         let message = ToHome::Register { origin, data_info_id: info.data_info_id, publisher };
         Ok(self.charge(context, home, origin.credit, message))
-    }
-
-    /// Like [`Self::on_publish`]. The lease of a blocked or disabled client stays unlisted.
-    pub(in crate::session) fn on_lease_check(
-        &mut self,
-        now: Now,
-        context: &mut SessionContext,
-        index: ConnectionIndex,
-        origin: RequestOrigin,
-        info: RegistrationInfo,
-        boxes: Boxes,
-    ) -> Option<HomeMessage> {
-        if self.connections.get(index).is_disabled {
-            return None;
-        }
-        let mut check = self.on_publish(now, context, index, origin, info, boxes).ok()?;
-        if let ToHome::Register { origin, data_info_id, publisher } = check.message {
-            check.message = ToHome::CheckLease(origin, data_info_id, publisher);
-        }
-        Some(check)
     }
 
     /// Like [`Self::on_publish`], for a batch. That of a blocked client only removes instances.
@@ -149,12 +127,12 @@ impl ConnectionSide {
         &mut self,
         context: &mut SessionContext,
         connect_id: ConnectId,
-        outcome: Result<VirtualOutcome, Box<ServiceRefusal>>,
+        outcome: Result<(), Box<ServiceRefusal>>,
     ) -> ClientResponse {
         match outcome {
-            Ok(outcome) => {
+            Ok(()) => {
                 context.stats.responses_success += 1;
-                ClientResponse::Virtual(outcome)
+                ClientResponse::BatchStored
             }
             Err(refusal) => {
                 self.raise_stamp(connect_id, &refusal.refusal);
@@ -163,13 +141,6 @@ impl ConnectionSide {
                     self.describe(connect_id, RegistrationKind::Publisher, version, *refusal);
                 ClientResponse::refused(refused, &mut context.stats)
             }
-        }
-    }
-
-    /// Records that an operator drops the publishers of a connection.
-    pub(in crate::session) fn disable(&mut self, connect_id: ConnectId) {
-        if let Some(index) = self.connections.find(connect_id) {
-            self.connections.get_mut(index).is_disabled = true;
         }
     }
 

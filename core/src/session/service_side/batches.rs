@@ -14,7 +14,7 @@ use super::ServiceHandler;
 use super::registrations::{InstanceRole, PendingResponse, ProposedBatch};
 use crate::limits;
 use crate::session::core_message::{
-    BatchCall, CountChange, RequestOrigin, ServiceRefusal, ToSocket, VirtualOutcome,
+    BatchCall, CountChange, RequestOrigin, ServiceRefusal, ToSocket,
 };
 use crate::session::refusal::RefusalReason;
 
@@ -223,7 +223,7 @@ impl ServiceHandler<'_> {
                 connect_id.core,
                 ToSocket::PublishersCounted { connect_id, change },
             );
-            let outcome = batch.failure.map_or(Ok(VirtualOutcome::BatchStored), Err);
+            let outcome = batch.failure.map_or(Ok(()), Err);
             self.answer_batch(batch.origin, batch.service, outcome);
         }
     }
@@ -232,7 +232,7 @@ impl ServiceHandler<'_> {
         &mut self,
         origin: RequestOrigin,
         service: DataInfoId,
-        outcome: Result<VirtualOutcome, RefusalReason>,
+        outcome: Result<(), RefusalReason>,
     ) {
         self.context.options.writes.on_write();
         let outcome = outcome.map_err(|refusal| Box::new(ServiceRefusal::new(service, refusal)));

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use rollcall_cluster::exchange::{DatumChange, ToData, ToSession};
 use rollcall_cluster::fence::{Fence, FenceVerdict};
 use rollcall_cluster::history::CauseHint;
+use rollcall_cluster::lease::LeaseDate;
 use rollcall_cluster::peer_message::{PeerMessage, PeerPayload, RetainedPuts};
 use rollcall_cluster::resend;
 use rollcall_cluster::resync::{self, Resync, VisibleList};
@@ -31,6 +32,7 @@ use rollcall_protocol::support::budget::{MemoryBudget, RemovalAllowance};
 use rollcall_protocol::support::tables::Seed;
 
 use super::interests::Interests;
+use super::lease_outbox::{LeaseOutbox, stored};
 use super::list_requests::{ListRequest, ListRequests};
 use super::registrations::SessionRegistrations;
 use crate::limits;
@@ -76,6 +78,7 @@ pub(super) enum PeerInput {
     FromOwner(ToSession),
     /// A list from any node that has its slot.
     Copy(Box<VisibleList>),
+    LeaseDates(Vec<(Slot, LeaseDate)>),
 }
 
 /// Borrows the cluster state for one event. It only reads registrations and interests.
@@ -85,6 +88,7 @@ pub(super) struct SessionClusterHandler<'a> {
     pub(super) context: &'a SessionContext,
     pub(super) registrations: &'a SessionRegistrations,
     pub(super) interests: &'a Interests,
+    pub(super) outbox: &'a LeaseOutbox,
     pub(super) out: &'a mut Vec<Effect>,
 }
 
@@ -203,6 +207,7 @@ impl SessionClusterHandler<'_> {
                     return Some(PeerInput::FromOwner(content));
                 }
                 PeerPayload::CopyResponse(list) => return Some(PeerInput::Copy(list)),
+                PeerPayload::LeaseDates(dates) => return Some(PeerInput::LeaseDates(dates)),
                 PeerPayload::ResyncRequest => {
                     self.cluster.resyncs_due.insert(message.slot);
                 }
@@ -434,9 +439,11 @@ impl SessionClusterHandler<'_> {
     fn resync_where_needed(&mut self, slots: &BTreeSet<Slot>) {
         let table = &self.cluster.table;
         let first = Epoch::first_of(table.version().generation);
+        let written = self.outbox.all(self.now).map(|((service, _), _)| table.slot_of(service));
+        let written = BTreeSet::from_iter(written);
         let is_needed = |&slot: &Slot| {
             let row = table.row(slot);
-            !row.is_complete || row.epoch == first || self.has_used(slot)
+            !row.is_complete || row.epoch == first || self.has_used(slot) || written.contains(&slot)
         };
         let needed: Vec<_> = slots.iter().copied().filter(is_needed).collect();
         self.resync(needed);
@@ -462,12 +469,17 @@ impl SessionClusterHandler<'_> {
                 resync.removed.push(removed);
             }
         }
+        for (write, standing) in self.outbox.all(self.now) {
+            if let Some(resync) = resyncs.get_mut(&self.cluster.table.slot_of(&write.0)) {
+                resync.leases.push(stored(write, standing));
+            }
+        }
         for (slot, resync) in resyncs {
             self.send(slot, PeerPayload::Resync(resync));
         }
     }
 
-    /// Builds the resync of a slot, without this session's own removals.
+    /// Builds the resync of a slot, without this session's own removals and its writes of leases.
     fn build_resync(&self, slot: Slot) -> Resync {
         let table = &self.cluster.table;
         let hashes = || table.count().hashes(slot);
@@ -489,7 +501,7 @@ impl SessionClusterHandler<'_> {
             self.interests.visible_lists(hashes())
         };
         let removed = visible.iter().flat_map(|list| self.cluster.departed.removals_for(list));
-        Resync { claims, removed: removed.collect(), visible }
+        Resync { claims, removed: removed.collect(), visible, leases: Vec::new() }
     }
 
     /// Sends to the owner of a slot, on this node or another. Sends nothing while the table does not

@@ -9,27 +9,31 @@
 //! owner caught up:    its list has a higher version and the local changes; the overlay ends
 //! ```
 //!
-//! Without any copy of a list, the node sends nothing until it has a provider. A change of a lease appears on its
-//! home node, which can be another isolated one. The node's listings include its own clients' registrations, and
-//! can still show those removed since the isolation.
+//! Without any copy of a list, the node sends nothing until it has a provider. The node's listings include its own
+//! clients' registrations, and can still show those removed since the isolation.
 
+mod leases;
 mod list;
 mod slots;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
-use rollcall_cluster::exchange::{ToData, Token};
-use rollcall_cluster::slots::Slot;
+use rollcall_cluster::exchange::{OwnerLimit, ToData, Token};
+use rollcall_cluster::lease::{LeaseCall, LeaseOutcome};
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::model::publisher::Publishers;
 use rollcall_protocol::model::version::{DatumVersion, DegradedIssuer};
 
 use super::interests::{InterestAction, Interests};
+use super::lease_outbox::LeaseOutbox;
 use super::registrations::{RegistrationAction, SessionRegistrations};
 use crate::data::Data;
 use crate::limits;
 use crate::session::identity::SessionIdentity;
+use leases::LocalLeases;
+pub(super) use leases::{LastKnown, LocalCall};
 use list::{DegradedList, ListSource, look_the_same};
 use slots::{DegradedSlots, SlotChanges};
 
@@ -47,6 +51,10 @@ pub(super) struct DegradedMode {
     pub(super) wanted_copies: Vec<(DataInfoId, WantedCopy)>,
     /// When each wait for a newer copy ends, in order.
     copy_deadlines: VecDeque<(Instant, DataInfoId)>,
+    /// The held writes of leases that the lists show, or have left out because of this limit.
+    pub(super) visible_leases: Vec<(Token, Option<OwnerLimit>)>,
+    /// Since when this node is known to be the only session node that runs.
+    alone_since: Option<Instant>,
 }
 
 /// Why other nodes are asked for their copies of a list.
@@ -74,6 +82,7 @@ enum Comparison {
 #[derive(Debug, Default)]
 struct DegradedService {
     list: DegradedList,
+    leases: LocalLeases,
     /// The changes whose clients are answered after the next rebuild.
     waiting: Vec<Token>,
     is_scheduled: bool,
@@ -102,6 +111,8 @@ pub(super) struct DegradedHandler<'a> {
     pub(super) interests: &'a mut Interests,
     pub(super) registration_actions: &'a mut Vec<RegistrationAction>,
     pub(super) interest_actions: &'a mut Vec<InterestAction>,
+    pub(super) outbox: &'a mut LeaseOutbox,
+    pub(super) is_cut_off: bool,
 }
 
 impl DegradedMode {
@@ -111,16 +122,19 @@ impl DegradedMode {
         services.filter(|id| interests.is_watched(id)).count()
     }
 
-    /// Starts to serve the slots that have become degraded, and returns those that have healed.
+    /// Starts to serve the slots that have become degraded.
     pub(super) fn update_slots(
         &mut self,
         identity: &SessionIdentity,
         registrations: &mut SessionRegistrations,
         interests: &Interests,
-    ) -> BTreeSet<Slot> {
+    ) -> SlotChanges {
         let SlotChanges { degraded, healed } = self.slots.update(identity);
+        if self.slots.unreachable.is_empty() {
+            self.alone_since = None;
+        }
         if degraded.is_empty() {
-            return healed;
+            return SlotChanges { degraded, healed };
         }
         for &slot in &degraded {
             for id in interests.services_within(identity.slot_count().hashes(slot)) {
@@ -132,27 +146,58 @@ impl DegradedMode {
         registrations.resend_unconfirmed(|id| degraded.contains(&identity.slot(id)), &mut changes);
         for change in changes {
             if let RegistrationAction::ToOwner(message) = change {
-                self.on_request(&message, registrations);
+                self.on_request(&message);
             }
         }
-        healed
+        SlotChanges { degraded, healed }
+    }
+
+    /// Serves a call about a lease. Returns its outcome, and whether it is a write that waits for the next rebuild.
+    pub(super) fn on_lease_call(
+        &mut self,
+        now: Now,
+        id: &DataInfoId,
+        call: LocalCall<'_>,
+        last_known: LastKnown<'_>,
+        outbox: &mut LeaseOutbox,
+    ) -> (LeaseOutcome, bool) {
+        let service = self.schedule(id);
+        let list = last_known.list.or(service.list.base());
+        service.leases.on_call(now, id, call, LastKnown { list, ..last_known }, outbox)
+    }
+
+    /// Takes a write of a lease that the owner has confirmed before its slot became degraded.
+    pub(super) fn on_lease_confirmed(
+        &mut self,
+        now: Now,
+        id: &DataInfoId,
+        call: &Arc<LeaseCall>,
+        version: DatumVersion,
+    ) {
+        self.schedule(id).leases.on_confirmed(now, call, version);
+    }
+
+    /// The owner has decided on a held write. Its list has the result from this version on.
+    pub(super) fn on_lease_applied(
+        &mut self,
+        id: &DataInfoId,
+        call: &Arc<LeaseCall>,
+        version: DatumVersion,
+    ) {
+        if let Some(service) = self.services.get_mut(id) {
+            service.leases.on_applied(call, version);
+        }
+        self.on_owner_message(id);
     }
 
     /// Records a message to the owner of a degraded slot.
-    pub(super) fn on_request(
-        &mut self,
-        message: &ToData,
-        registrations: &mut SessionRegistrations,
-    ) {
+    pub(super) fn on_request(&mut self, message: &ToData) {
         let id = message.data_info_id();
         match message {
             ToData::Put { publisher, token, .. } => {
                 let service = self.schedule(id);
                 service.list.on_registered(publisher);
                 service.waiting.push(*token);
-            }
-            ToData::Remove { register_id, token, .. } if registrations.is_handover(*token) => {
-                self.schedule(id).list.on_handed_over(register_id);
             }
             ToData::Remove { register_id, removal, token, .. } => {
                 let service = self.schedule(id);
@@ -165,6 +210,7 @@ impl DegradedMode {
             ToData::NoInterest { .. }
             | ToData::Version { .. }
             | ToData::Batch { .. }
+            | ToData::Lease { .. }
             | ToData::CheckCopy { .. } => {}
         }
     }
@@ -267,7 +313,10 @@ impl DegradedHandler<'_> {
     /// a service is not needed any more.
     fn scan(&mut self) {
         let may_show = !self.are_lists_withheld();
-        let DegradedMode { slots, services, .. } = &mut *self.mode;
+        let DegradedMode { slots, services, alone_since, .. } = &mut *self.mode;
+        let now = self.now.monotonic;
+        let is_alone = !self.is_cut_off && slots.is_only_session(self.identity.me.node);
+        *alone_since = is_alone.then(|| alone_since.unwrap_or(now));
         let mut changed = Vec::new();
         services.retain(|id, service| {
             let is_watched = self.interests.is_watched(id);
@@ -276,7 +325,9 @@ impl DegradedHandler<'_> {
                 .datum(id)
                 .map(|it| it.version())
                 .filter(|&it| is_watched && it > DatumVersion::UNKNOWN);
-            let is_due = service.is_withheld && may_show || service.asked_at.is_some();
+            let is_due = service.is_withheld && may_show
+                || service.asked_at.is_some()
+                || alone_since.is_some_and(|since| service.leases.has_due(now, since));
             if !slots.contains(id) || is_due || copy > service.list.base_version() {
                 changed.push(id.clone());
                 return true;
@@ -285,6 +336,7 @@ impl DegradedHandler<'_> {
                 || service.is_scheduled
                 || service.comparison == Comparison::Waiting
                 || service.list.has_history()
+                || !service.leases.is_empty()
         });
         for id in changed {
             self.mode.schedule(&id);
@@ -301,9 +353,19 @@ impl DegradedHandler<'_> {
         if self.awaits_newer_copy(id, service) {
             return;
         }
-        let mut claims = self.shard.persistent_updates(id, service.list.base());
-        claims.extend(self.registrations.listable(id).cloned());
-        let merged = service.list.merge(claims, self.identity, id, self.shard.list_bytes_max());
+        service.leases.on_base(service.list.base_version().unwrap_or(DatumVersion::UNKNOWN));
+        if let Some(since) = self.mode.alone_since {
+            service.leases.expire(self.now.monotonic, since, id, self.outbox);
+        }
+        let mut merged = self.merge(id, service);
+        let decided =
+            service.leases.take_waiting(self.now.monotonic, id, &merged.omitted, self.outbox);
+        if decided.iter().any(|(_, has_room)| !has_room) {
+            merged = self.merge(id, service);
+        }
+        let limit = OwnerLimit::List { bytes_max: self.shard.list_bytes_max() };
+        let answers = decided.into_iter().map(|(token, ok)| (token, (!ok).then_some(limit)));
+        self.mode.visible_leases.extend(answers);
         for token in std::mem::take(&mut service.waiting) {
             self.registrations.answer_unless(token, &merged.omitted, self.registration_actions);
         }
@@ -313,6 +375,12 @@ impl DegradedHandler<'_> {
         if self.interests.is_watched(id) && !service.is_withheld {
             self.show(id, service, merged.publishers, issuer);
         }
+    }
+
+    fn merge(&self, id: &DataInfoId, service: &mut DegradedService) -> list::MergedList {
+        let mut claims = self.shard.persistent_updates(id, service.list.base());
+        claims.extend(self.registrations.listable(id).cloned());
+        service.list.merge(claims, &service.leases, self.identity, id, self.shard.list_bytes_max())
     }
 
     /// Asks once for the copies of a watched list that this node has. Returns whether it waits for them.
@@ -415,7 +483,7 @@ impl DegradedHandler<'_> {
             return true;
         };
         let is_answered = !self.interests.is_awaiting_owner(id);
-        let Some((_, view)) = self.view(id).filter(|&(it, _)| it >= overlay.version) else {
+        let Some((version, view)) = self.view(id).filter(|&(it, _)| it >= overlay.version) else {
             if is_answered {
                 // The request carries the overlay's version, which the owner then exceeds.
                 self.interests.send_interest(now, id.clone(), self.interest_actions);
@@ -439,8 +507,9 @@ impl DegradedHandler<'_> {
                     listed.precedence < it.precedence && !listed.looks_the_same_as(it)
                 })
         });
-        if !has_waited && (awaits_peer || !service.list.agrees(view, &overlay.publishers, &claims))
-        {
+        let agrees = service.list.agrees(view, &overlay.publishers, &claims)
+            && service.leases.are_applied_in(version);
+        if !has_waited && (awaits_peer || !agrees) {
             return false;
         }
         self.interests.clear_overlay(id);

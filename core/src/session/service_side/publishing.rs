@@ -1,4 +1,4 @@
-//! Handles the messages that add, check and remove the publishers of this node's clients.
+//! Handles the messages that add and remove the publishers of this node's clients.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::ServiceHandler;
 use super::registrations::{PendingResponse, ResponseKind};
 use crate::access::Revocation;
 use crate::session::core_message::{
-    ClosedBy, CountChange, RequestOrigin, ServiceRefusal, ToSocket, VirtualOutcome,
+    ClosedBy, CountChange, RequestOrigin, ServiceRefusal, ToSocket,
 };
 
 impl ServiceHandler<'_> {
@@ -36,23 +36,6 @@ impl ServiceHandler<'_> {
             Some(token) => self.send_to_owner(ToData::Put { data_info_id, publisher, token }),
             None => self.perform_registration_actions(),
         }
-    }
-
-    pub(super) fn on_lease_check(
-        &mut self,
-        origin: RequestOrigin,
-        service: DataInfoId,
-        lease: Arc<Publisher>,
-    ) {
-        let side = &mut *self.side;
-        // The owner of a degraded slot cannot answer.
-        if !side.degraded.slots.contains(&service)
-            && !side.registrations.check_lease(&service, &lease, &mut side.registration_actions)
-        {
-            return self.on_register(origin, service, lease);
-        }
-        side.owe_credit(origin.connect_id.core, origin.credit);
-        self.perform_registration_actions();
     }
 
     pub(super) fn on_unregister(
@@ -128,12 +111,7 @@ impl ServiceHandler<'_> {
         self.context.options.writes.on_write();
         let message = match kind {
             ResponseKind::BatchPart => return self.on_part_answered(origin, outcome),
-            ResponseKind::LeaseEndedAtOwner if outcome.is_ok() => {
-                ToSocket::Answered { origin, outcome: Ok(VirtualOutcome::LeaseEndedAtOwner) }
-            }
-            ResponseKind::Single | ResponseKind::LeaseEndedAtOwner => {
-                ToSocket::Registered { origin, register_id, version, outcome }
-            }
+            ResponseKind::Single => ToSocket::Registered { origin, register_id, version, outcome },
         };
         self.send_to_socket(origin.connect_id.core, message);
     }
@@ -199,7 +177,6 @@ impl ServiceHandler<'_> {
                     cluster.record_superseded(service, id, version);
                 }
             }
-            ClaimEvent::LeaseFound => registrations.on_found_at_owner(service, id),
             ClaimEvent::Gone => self.end_overrides_if_unclaimed(service, id),
         }
     }

@@ -2,14 +2,19 @@
 
 use std::sync::Arc;
 
+use rollcall_cluster::exchange::ToData;
+use rollcall_cluster::lease::{LeaseDate, Standing};
+use rollcall_protocol::machine::Now;
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 use rollcall_protocol::model::publisher::Publisher;
 
 use super::interests::Interests;
+use super::lease_outbox::LeaseOutbox;
 use super::pinned::PinnedLists;
 use super::registrations::SessionRegistrations;
 use super::service_index::merged;
+use crate::leases::{ClaimOrigin, claim_for};
 use crate::limits;
 use crate::query::topic::{Projection, TopicKey};
 use crate::query::{
@@ -18,10 +23,11 @@ use crate::query::{
 };
 
 /// A read-only view of the service side.
-pub(in crate::session) struct ServiceQueries<'a> {
+pub(crate) struct ServiceQueries<'a> {
     pub(super) registrations: &'a SessionRegistrations,
     pub(super) interests: &'a Interests,
     pub(super) pinned: &'a PinnedLists,
+    pub(super) outbox: &'a LeaseOutbox,
 }
 
 impl<'a> ServiceQueries<'a> {
@@ -64,6 +70,32 @@ impl<'a> ServiceQueries<'a> {
     /// Counts the publishers of these clients that are in a grace period.
     pub(in crate::session) fn count_in_grace(&self, clients: &ClientSelector) -> usize {
         self.registrations.in_grace_of(clients)
+    }
+
+    /// The writes of leases that this node has answered alone, without the first `skipped`. A registration comes with its claim.
+    pub(crate) fn held_leases(
+        &self,
+        now: Now,
+        skipped: usize,
+    ) -> impl Iterator<Item = (DataInfoId, Option<Arc<Publisher>>)> + use<> {
+        let held = self.outbox.held_messages(now.monotonic, |_| true);
+        held.into_iter().skip(skipped).filter_map(move |message| {
+            let ToData::Lease {
+                data_info_id, call, standing: Standing::Held { age_ms, .. }, ..
+            } = message
+            else {
+                return None;
+            };
+            let sent_ms = now.wall_ms.saturating_sub(age_ms.into());
+            let origin = ClaimOrigin { date: LeaseDate::LOWEST, sent_ms, previous: None };
+            let claim = call.action.terms().map(|terms| Arc::new(claim_for(&call, terms, origin)));
+            Some((data_info_id, claim))
+        })
+    }
+
+    /// Whether a client of this node publishes a service or subscribes to it.
+    pub(crate) fn is_in_use(&self, id: &DataInfoId) -> bool {
+        self.registrations.count_of(id) > 0 || self.has_subscribers(id)
     }
 
     fn publishers(&self, of: &Selection, after: &PageCursor) -> ResultPage<SharedPublisher> {
@@ -114,8 +146,8 @@ impl<'a> ServiceQueries<'a> {
                     .finish(Some(PageCursor::Service { data_info_id: id.clone(), position: 0 }));
             }
             page.count_scanned();
-            let publishers = self.registrations.count_of(id) as u64;
-            if publishers > 0 || self.has_subscribers(id) {
+            if self.is_in_use(id) {
+                let publishers = self.registrations.count_of(id) as u64;
                 page.add(DataInfoIdRow { data_info_id: id.clone(), publishers });
             }
         }

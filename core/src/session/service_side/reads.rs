@@ -18,6 +18,7 @@ use rollcall_protocol::model::version::DatumVersion;
 
 use super::ServiceHandler;
 use super::interests::WaitingRead;
+use super::leases::Requester;
 use super::list_source::{ListSource, QueryStage};
 use crate::data::Data;
 use crate::limits;
@@ -107,7 +108,7 @@ impl ServiceHandler<'_> {
         }
     }
 
-    /// The same for a batch.
+    /// The same for a batch or a lease.
     pub(super) fn note_written(&mut self, service: &DataInfoId) {
         if self.side.interests.is_watched(service) {
             self.side.reads.record_write(self.now.monotonic, service.clone());
@@ -133,8 +134,8 @@ impl ServiceHandler<'_> {
             BarrierKind::Lookup(list) => {
                 return self.on_lookup(Lookup { core, number, service, list });
             }
-            BarrierKind::Listing(id) => {
-                return self.side.listings.push(now, (core, number), service, *id);
+            BarrierKind::Lease(attempt) => {
+                return self.side.leases.on_arrival(Requester { core, number }, service, *attempt);
             }
             _ if !self.side.interests.is_watched(&service) => Some(DatumVersion::UNKNOWN),
             // A degraded list shows a change before its client is answered.

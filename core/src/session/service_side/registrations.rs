@@ -34,7 +34,6 @@ use rollcall_cluster::exchange::{Removal, ToData, Token};
 use rollcall_cluster::history::Cause;
 use rollcall_cluster::slots::{Slot, SlotCount};
 use rollcall_cluster::stats::Stats;
-use rollcall_protocol::instance_text::is_lease;
 use rollcall_protocol::machine::{Instant, Now, earliest};
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
@@ -70,8 +69,6 @@ pub(super) struct SessionRegistrations {
     has_confirmed: bool,
     /// Owners count as making progress until this time.
     busy_until: Instant,
-    /// The number of renewed leases that a check has found missing from their list.
-    pub(super) unlisted_leases: u64,
 }
 
 impl SessionRegistrations {
@@ -85,7 +82,6 @@ impl SessionRegistrations {
             rejoin_check: None,
             has_confirmed: false,
             busy_until: Instant::default(),
-            unlisted_leases: 0,
         }
     }
 
@@ -399,10 +395,10 @@ impl SessionRegistrations {
         count
     }
 
-    /// The service of a change, unless that is only the check of a lease.
+    /// The service of a change.
     pub(super) fn awaited_service(&mut self, token: Token) -> Option<&DataInfoId> {
         let change = self.changes.find(token)?;
-        if change.is_in(PutState::Check) { None } else { Some(&change.data_info_id) }
+        Some(&change.data_info_id)
     }
 
     /// The service and the age of each change whose confirmation is overdue.
@@ -414,12 +410,6 @@ impl SessionRegistrations {
         let batches = self.batches.iter().filter(|batch| !batch.waited.is_zero());
         late.map(|change| (&change.data_info_id, limits::RESEND_AFTER * change.timeouts))
             .chain(batches.map(|batch| (&batch.service, batch.waited)))
-    }
-
-    /// Whether a change only ends a claim that another node has taken over.
-    pub(super) fn is_handover(&mut self, token: Token) -> bool {
-        let ending = self.changes.find(token).and_then(|change| change.ending());
-        matches!(ending, Some(ClaimEnding { cause: Cause::Moved, .. }))
     }
 
     pub(super) fn check_invariants(&self) -> Result<(), String> {
@@ -441,9 +431,6 @@ impl SessionRegistrations {
             let (connection, backdated) = (claim.holder.connect_id, claim.precedence.backdated());
             if connection.is_grpc() && self.graces.contains(connection) {
                 Arc::make_mut(claim).precedence = backdated;
-            } else if connection.is_virtual() && is_lease(claim) {
-                // Its client may still be here. With its stamp, no earlier deregistration hides it.
-                Arc::make_mut(claim).precedence.timestamp = backdated.timestamp;
             }
         };
         self.batches.set_incarnation(incarnation, rejoin);

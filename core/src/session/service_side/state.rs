@@ -13,6 +13,7 @@ use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_protocol::model::publisher::Publisher;
 use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::nacos::ServiceSettings;
+use rollcall_protocol::support::budget::RemovalAllowance;
 use rollcall_protocol::support::tables::Seed;
 
 use super::arrivals::Arrivals;
@@ -22,7 +23,7 @@ use super::cluster::SessionCluster;
 use super::copy_reads::CopyReads;
 use super::degraded::DegradedMode;
 use super::interests::{InterestAction, Interests};
-use super::listings::Listings;
+use super::leases::LeaseCalls;
 use super::overrides::HomeOverrides;
 use super::pinned::PinnedLists;
 use super::queries::ServiceQueries;
@@ -55,7 +56,7 @@ pub(in crate::session) struct ServiceSide {
     pub(super) refreshes: Refreshes,
     pub(super) reads: Reads,
     pub(super) copy_reads: CopyReads,
-    pub(super) listings: Listings,
+    pub(super) leases: LeaseCalls,
     pub(super) pinned: PinnedLists,
     /// The credit of the watch requests handled and the responses delayed in this turn, by sending
     /// core.
@@ -85,7 +86,7 @@ impl ServiceSide {
             refreshes: Refreshes::default(),
             reads: Reads::default(),
             copy_reads: CopyReads::default(),
-            listings: Listings::default(),
+            leases: LeaseCalls::new(RemovalAllowance::new(&options.memory)),
             pinned: PinnedLists::default(),
             credit_owed: vec![0; usize::from(cores)],
             owes_credit: false,
@@ -110,6 +111,7 @@ impl ServiceSide {
             registrations: &self.registrations,
             interests: &self.interests,
             pinned: &self.pinned,
+            outbox: &self.leases.outbox,
         }
     }
 
@@ -202,7 +204,7 @@ impl ServiceSide {
             self.arrivals.next_timeout(),
             self.pinned.next_timeout(),
             self.copy_reads.next_timeout(),
-            self.listings.next_timeout(),
+            self.leases.next_timeout(),
             self.owes_credit.then(Instant::default),
         ];
         let next = earliest(parts);
@@ -246,8 +248,12 @@ impl ServiceSide {
     }
 
     #[inline]
-    pub(in crate::session) fn has_listings(&self) -> bool {
-        self.listings.next_timeout().is_some()
+    pub(in crate::session) fn has_lease_arrivals(&self) -> bool {
+        self.leases.has_arrivals()
+    }
+
+    pub(in crate::session) fn take_lease_lag(&mut self) -> bool {
+        std::mem::take(&mut self.leases.has_late_response)
     }
 
     pub(in crate::session) fn is_degraded(&self, service: &DataInfoId) -> bool {
@@ -327,11 +333,11 @@ impl ServiceSide {
         if let Some(cluster) = &self.cluster {
             remote_share = cluster.remote_share(node);
             cluster.set_gauges(stats);
+            stats.memory_removals += self.leases.outbox.bytes() as u64;
         }
         // The records of services that this node owns are shared with its shard, which counts them.
         let unshared = |bytes: usize| (bytes as f64 * remote_share) as u64;
         let registrations = &self.registrations;
-        stats.leases_republished = registrations.unlisted_leases;
         let (watched, viewed) = self.interests.totals();
         let claim_bytes = registrations.count() * memory::SESSION_ENTRY_BYTES;
         stats.publishers = registrations.count() as u64;

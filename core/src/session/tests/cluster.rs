@@ -2,7 +2,7 @@
 
 mod batches;
 mod departures;
-mod leases;
+mod deregistrations;
 mod reads;
 mod resends;
 
@@ -27,7 +27,6 @@ use rollcall_protocol::support::tables::Seed;
 
 use super::node::{ZONE, registration_info, request_event, service};
 use crate::limits;
-use crate::session::core_message::VirtualOutcome;
 use crate::session::request::ClientRequest;
 use crate::session::response::ClientResponse;
 use crate::session::{Effect, Event, RefusalReason, Session, SessionIdentity};
@@ -47,7 +46,7 @@ struct ClusterFixture {
     /// The version in the latest response that was no refusal.
     answered: Option<i64>,
     /// The responses to batches, and all refusals.
-    outcomes: Vec<Result<VirtualOutcome, RefusalReason>>,
+    outcomes: Vec<Result<(), RefusalReason>>,
     row: SlotRow,
     epoch: TableVersion,
     incarnation: Incarnation,
@@ -124,7 +123,7 @@ impl ClusterFixture {
             };
             match response {
                 ClientResponse::Registered { version, .. } => self.answered = Some(*version),
-                ClientResponse::Virtual(outcome) => self.outcomes.push(Ok(*outcome)),
+                ClientResponse::BatchStored => self.outcomes.push(Ok(())),
                 ClientResponse::Refused(refused) => {
                     self.outcomes.push(Err(refused.refusal.clone()))
                 }

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use rollcall_cluster::history::{BlockPool, Cause, CauseHint, Change, Recorder, entries_in};
+use rollcall_cluster::history::{BlockPool, Cause, Change, Recorder, entries_in};
 use rollcall_protocol::model::clients::ClientSelector;
-use rollcall_protocol::model::names::{ConnectId, RegisterId};
+use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::support::budget::MemoryBudget;
 use rollcall_protocol::support::tables::Seed;
 
-use super::node::{TestSessionNode, ZONE, registration_info, service};
+use super::node::{TestSessionNode, ZONE, registration_info};
 use crate::data::Data;
 use crate::data::journal::Journal;
 use crate::limits;
@@ -112,22 +112,6 @@ fn a_restored_publisher_leaves_with_its_cause() {
     assert_eq!(dropped.take_changes(), [(Change::Removed, Cause::Operator)]);
     let restarted = (Change::Removed, Cause::ClientRestarted);
     assert_eq!(replaced.take_changes()[1..], [restarted]);
-}
-
-#[test]
-fn a_front_end_explains_one_update() {
-    let mut node = TestSessionNode::with_history(Duration::ZERO);
-    let client = node.open(0);
-    node.publish(client, "s", 1, "a:1");
-    node.take_changes();
-
-    let hint = CauseHint::for_update(&service("s"), &RegisterId::new("pub"), Cause::ProbeFailed);
-    node.send(0, Event::Cause(service("s"), hint));
-    node.publish(client, "s", 2, "a:1?nacos.healthy=false");
-    node.publish(client, "s", 3, "a:1?weight=2");
-
-    let expected = [(Change::Unhealthy, Cause::ProbeFailed), (Change::Updated, Cause::Registered)];
-    assert_eq!(node.take_changes(), expected);
 }
 
 #[test]

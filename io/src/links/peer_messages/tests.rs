@@ -68,7 +68,6 @@ impl TestDataNode {
                 PeerArrival::Linked(..) => TestArrival::Linked(Direction::Out),
                 PeerArrival::LinkedFrom(_) => TestArrival::Linked(Direction::In),
                 PeerArrival::Message(_, message) => TestArrival::Message(message.epoch.0),
-                PeerArrival::Lease { bytes, .. } => panic!("unexpected {bytes:?}"),
             }));
         }
     }

@@ -13,7 +13,7 @@ use rollcall_base::http::params::canonical;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::persistent::Author;
 use rollcall_core::query::{
-    ConnectionRow, PageCursor, PublisherRow, Query, Selection, SubscriberRow,
+    ConnectionRow, PageCursor, PublisherRow, Query, Selection, SharedPublisher, SubscriberRow,
 };
 use rollcall_io::http::HttpResponse;
 use rollcall_protocol::message;
@@ -24,6 +24,7 @@ use serde_json::{Map, Value, json};
 use super::rows::RowResponse;
 use super::{ApiCall, discovery};
 use crate::node::{AdminNode, QueryError};
+use crate::queries::copies::OwnPublishers;
 use crate::queries::gather;
 
 pub use moves::move_clients;
@@ -93,7 +94,7 @@ pub async fn show(
     .await
 }
 
-/// Writes the publishers of this node's clients, and the persistent instances of a service that it owns.
+/// Writes the publishers of this node's clients, the leases that it serves, and the persistent instances of a service that it owns.
 async fn publishers(
     out: &mut RowResponse,
     view: NacosView,
@@ -107,16 +108,26 @@ async fn publishers(
     let listed = |after| Query::StoredPublishers { selection: of.clone(), after };
     let has_client = |row: &PublisherRow| !is_persistent(row);
     out.raw("[").await;
-    let count = out.filtered_rows("", registered, has_client, &write).await?;
+    let mut count = out.filtered_rows("", registered, has_client, &write).await?;
+    let own = OwnPublishers::read(&*out.node, of.clone()).await?;
+    let leases = |after| Query::Leases(of.clone(), after);
+    let is_current = |row: &SharedPublisher| !own.replaces(&row.data_info_id, &row.publisher);
+    let write_lease =
+        async |out: &mut RowResponse, row: SharedPublisher| write(out, row.into()).await;
+    count += out.filtered_rows(separator(count), leases, is_current, write_lease).await?;
     if let Selection::DataInfoId(service) = of
         && out.node.slot_of(service).map(|(_, row)| row.owner)
             == out.node.cluster().map(|it| it.node)
     {
-        let separator = if count == 0 { "" } else { "," };
-        out.filtered_rows(separator, listed, is_persistent, &write).await?;
+        out.filtered_rows(separator(count), listed, is_persistent, &write).await?;
     }
     out.raw("]").await;
     Ok(())
+}
+
+/// What precedes the next row of a list that has `count` rows.
+fn separator(count: u64) -> &'static str {
+    if count == 0 { "" } else { "," }
 }
 
 fn is_persistent(row: &PublisherRow) -> bool {

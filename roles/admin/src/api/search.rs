@@ -22,7 +22,7 @@ use super::rows::RowResponse;
 use super::{ApiCall, json as shape};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{RowFilter, ScanTable};
-use crate::queries::scan::registration::text_bytes;
+use crate::queries::scan::registration::{owner_name, text_bytes};
 use crate::queries::scan::{ClusterScan, ResultBudget, ScanRow, search_rows};
 use crate::queries::survey::listing::{ServiceListing, ServiceSearch};
 
@@ -64,7 +64,7 @@ pub async fn registrations(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
                 return Ok(());
             };
             let has_node = table != ScanTable::Listed && !name.is_empty();
-            row.node = has_node.then(|| name.to_string());
+            row.node = has_node.then(|| name.to_string()).or(row.node);
             if !has_node && row.client.parse::<SocketAddr>() == Ok(Author::ADDRESS) {
                 // A persistent instance has no session.
                 let service = DataInfoId::new(&row.service, &row.instance_id, &row.group);
@@ -83,11 +83,6 @@ pub async fn registrations(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
         registrations: found.into_values().collect(),
         silent: labels(node, &scan.into_silent()),
     }))
-}
-
-fn owner_name(node: &dyn AdminNode, service: &DataInfoId) -> Option<String> {
-    let (_, row) = node.slot_of(service)?;
-    node.cluster()?.name_of(row.owner).map(ToString::to_string)
 }
 
 /// `/api/clients?address=`: the connections of all session nodes.

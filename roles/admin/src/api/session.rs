@@ -29,6 +29,7 @@ use crate::auth::member::check_addresses;
 use crate::node::{AdminNode, QueryError, label};
 use crate::operations::overrides;
 use crate::peer_query::RegistrationKinds;
+use crate::queries::copies::OwnPublishers;
 use crate::queries::gather;
 use crate::queries::peers::{ask_all, peer_queries};
 
@@ -116,7 +117,11 @@ pub async fn by_data_info_id(
     check_addresses(&**node, &id)?;
     let (style, mut remote) = (DigestStyle::of(&**node, call), Vec::new());
     if kinds.publishers {
-        let rows = persistent_rows(&**node, &id).await?;
+        let listed = without_session(&**node, &id).await?.into_iter();
+        let rows = Vec::from_iter(listed.map(|shared| {
+            let marked = marked_instances(&**node, &shared);
+            serde_json::json!(shape::marked_publisher(&PublisherRow::from(shared), &marked))
+        }));
         let mut response = serde_json::json!({ "PUB": rows });
         style.apply(&**node, &mut response, &node.facts().bolt.to_string());
         remote.push(response);
@@ -129,23 +134,30 @@ pub async fn by_data_info_id(
     registrations(node, kinds, Selection::DataInfoId(id), remote, style).await
 }
 
-/// The persistent instances of a service. No session has them, so they are read from its list.
-async fn persistent_rows(node: &dyn AdminNode, id: &DataInfoId) -> Result<Vec<Value>, ApiError> {
-    // The digest of any other service does not depend on the data nodes.
-    let may_have_any = node
+/// The leases and persistent instances of a service. No session has them, so they are read from its list.
+async fn without_session(
+    node: &dyn AdminNode,
+    id: &DataInfoId,
+) -> Result<Vec<SharedPublisher>, ApiError> {
+    let may_have_persistent = node
         .meta()
         .values_in(PersistentInstance::STORAGE_GROUP)
         .any(|(stored, _)| stored.data_id().ends_with(id.data_id()));
-    if !may_have_any {
-        return Ok(Vec::new());
-    }
-    let listed = overrides::publishers(node, id, None).await?.into_iter();
-    let rows = listed.filter(|it| it.holder == Holder::OWNER).map(|publisher| {
-        let shared = SharedPublisher { data_info_id: id.clone(), publisher };
-        let marked = marked_instances(node, &shared);
-        serde_json::json!(shape::marked_publisher(&PublisherRow::from(shared), &marked))
-    });
-    Ok(rows.collect())
+    let listed = match overrides::publishers(node, id, None).await {
+        // The digest of any other service does not depend on the data nodes.
+        Err(_) if !may_have_persistent => {
+            let own = OwnPublishers::read(node, Selection::DataInfoId(id.clone())).await?;
+            own.of(id).cloned().collect()
+        }
+        listed => listed?,
+    };
+    let selected = listed.into_iter().filter(|it| it.holder.is_owner());
+    Ok(selected.map(|publisher| SharedPublisher { data_info_id: id.clone(), publisher }).collect())
+}
+
+/// An isolated node also reports the leases that it has accepted, which [`without_session`] has too.
+fn has_session(row: &SharedPublisher) -> bool {
+    row.publisher.holder != Holder::LEASE
 }
 
 /// Fetches a service's registrations from the other session nodes, each with that node's Bolt
@@ -250,7 +262,7 @@ async fn registrations(
             let query = |after| Query::Publishers { selection: of.clone(), after };
             let before = format!("{separator}\"PUB\":[");
             let write = async |out: &mut RowResponse, row| write_publisher(out, row, session).await;
-            let rows = out.rows(&before, query, write);
+            let rows = out.filtered_rows(&before, query, has_session, write);
             close_list(rows.await?, others("PUB"), &before, out, separator).await;
         }
         out.raw("}").await;
@@ -491,12 +503,19 @@ pub async fn publishers_of(
     let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
     let remote =
         remote_registrations(&**node, reach, RegistrationKinds::parse("pub")?, &id).await?;
+    let (mut leases, omitted) =
+        (without_session(&**node, &id).await?, reach.omitted_zones(&**node));
+    leases.retain(|it| {
+        !has_session(it)
+            && !omitted.iter().any(|zone| zone.eq_ignore_ascii_case(&it.publisher.zone))
+    });
     RowResponse::respond(node, async move |out| {
         let sizes = remote.iter().map(|(_, it)| gather::json_memory_bytes(it));
         let _reserved = gather::reserve_rows(&*out.node, sizes.sum())?;
         let query =
             |after| Query::Publishers { selection: Selection::DataInfoId(id.clone()), after };
-        let write = async |out: &mut RowResponse, row: PublisherRow| {
+        let write = async |out: &mut RowResponse, row: SharedPublisher| {
+            let row = PublisherRow::from(row);
             out.value(&PublisherSummary {
                 client_id: None,
                 source_address: params::canonical(row.registration.address).to_string(),
@@ -506,7 +525,12 @@ pub async fn publishers_of(
         };
         // The same format as `GenericResponse`.
         out.raw("{\"success\":true,\"message\":null,\"data\":[").await;
-        let mut rows = out.rows("", query, write).await?;
+        let mut rows = out.filtered_rows("", query, has_session, &write).await?;
+        for lease in leases {
+            out.raw(if rows == 0 { "" } else { "," }).await;
+            write(out, lease).await;
+            rows += 1;
+        }
         let lists = remote.iter().filter_map(|(_, it)| it["PUB"].as_array());
         for row in lists.flatten() {
             let address = row["sourceAddress"]["addressString"].as_str();

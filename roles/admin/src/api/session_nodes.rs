@@ -47,6 +47,16 @@ impl Reach {
         let zone = node.facts().zone;
         move |it| it.roles.session && (self == Self::Cluster || it.zone.eq_ignore_ascii_case(&zone))
     }
+
+    /// The zones of the other session nodes. A lease has the zone of the node that has registered it.
+    pub(super) fn omitted_zones(self, node: &dyn AdminNode) -> BTreeSet<String> {
+        let (is_covered, nodes) =
+            (self.of(node), node.cluster().into_iter().flat_map(|it| it.nodes));
+        nodes
+            .filter(|it| it.roles.session && !is_covered(it))
+            .map(|it| it.zone.to_string())
+            .collect()
+    }
 }
 
 fn no_response(other: &NodeRecord) -> Message {
@@ -66,7 +76,11 @@ pub(super) async fn execute_in_zone(
 ) -> Result<Result<u64, Message>, ApiError> {
     let mut affected = node.execute(command.clone()).await?;
     let mut failures = Vec::new();
-    for (other, count) in ask_all(node, Reach::Zone.of(node), Execute(command)).await {
+    // A node that only stores data may serve the leases of any zone.
+    let (is_in_zone, ends_leases) = (Reach::Zone.of(node), command.drops_registrations());
+    let is_selected =
+        |it: &NodeRecord| is_in_zone(it) || ends_leases && it.roles.data && !it.roles.session;
+    for (other, count) in ask_all(node, is_selected, Execute(command)).await {
         match count {
             Ok(count) => affected = affected.saturating_add(count),
             Err(_) => failures.push(no_response(&other)),
@@ -156,7 +170,7 @@ pub(super) struct ClientServices {
 }
 
 impl ClientServices {
-    /// The services of this node's clients, including those of blacklisted subscribers.
+    /// The services of this node's clients, including those of blacklisted subscribers, and of the leases that it serves.
     pub(super) async fn gather(node: &dyn AdminNode, ips: &[IpAddr]) -> Result<Self, QueryError> {
         let (until, ips) = (gather::deadline(node), BTreeSet::from_iter(ips));
         let mut connections = BTreeSet::new();
@@ -168,16 +182,20 @@ impl ClientServices {
         };
         gather::for_each(node, until, query, each).await?;
         let (mut services, mut bytes) = (Self::default(), 0);
+        let mut each = async |row: SharedPublisher| {
+            let ip = std::net::SocketAddr::from(row.publisher.address).ip();
+            if !ips.contains(&ip.to_canonical()) {
+                return Ok(());
+            }
+            add(&mut services.published, &mut bytes, ip, row.data_info_id.to_string())
+        };
+        gather::for_each(node, until, |after| Query::Leases(Selection::All, after), &mut each)
+            .await?;
         if connections.is_empty() {
             return Ok(services);
         }
         let of = Selection::Connections(Arc::new(connections));
         let query = |after| Query::Publishers { selection: of.clone(), after };
-        let each = async |row: SharedPublisher| {
-            let ip = std::net::SocketAddr::from(row.publisher.address).ip();
-            let id = row.data_info_id.to_string();
-            add(&mut services.published, &mut bytes, ip, id)
-        };
         gather::for_each(node, until, query, each).await?;
         let query = |after| Query::Subscribers { selection: of.clone(), after };
         let each = async |row: SubscriberRow| {
@@ -229,7 +247,9 @@ pub async fn services_of_clients(
 ) -> Result<HttpResponse, ApiError> {
     let ips = params::ips("ips", call.params.required("ips")?)?;
     let mut services = ClientServices::gather(node, &ips).await?;
-    for (other, answer) in ask_all(node, Reach::Cluster.of(node), ServicesOf(ips)).await {
+    for (other, answer) in
+        ask_all(node, |it| it.roles.session || it.roles.data, ServicesOf(ips)).await
+    {
         services.merge(answer.map_err(|_| ApiError::Unavailable { why: no_response(&other) })?);
     }
     let (format, settings) = (node.facts().sofa_format, node.meta());

@@ -1,9 +1,11 @@
-//! The answers about clients, which need every session node.
+//! The answers about clients, which need every session node, and for leases every data node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rollcall_core::access::cut_offs::LeaseClientId;
 use rollcall_core::persistent::Author;
 use rollcall_core::query::{ConnectionRow, PageCursor, Query, Selection, SubscriberRow};
+use rollcall_meta_core::cluster::NodeRecord;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::tools::services::NacosSubscriber;
 use rollcall_protocol::nacos::tools::{NacosPage, ToolApi};
@@ -25,14 +27,16 @@ peer_queries! {
 }
 
 /// The clients of one node.
-#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub(super) struct ClientCounts {
     /// Bolt and gRPC connections.
     connected: u64,
-    /// Clients that hold a lease or a subscription over HTTP or DNS.
+    /// Clients that hold a subscription over HTTP or DNS.
     connectionless: u64,
     subscriptions: u64,
     publishers: u64,
+    /// The clients of the leases that the node serves. Other nodes may serve further leases of the same clients.
+    lease_clients: BTreeSet<LeaseClientId>,
 }
 
 /// One page of the subscribers of a service.
@@ -46,7 +50,9 @@ pub(super) async fn subscribers(
     let local = local_subscribers(context.node, service).await;
     let mut all = local.map_err(core_failure)?;
     if !is_this_node_only {
-        for mut of_node in ask_sessions(context.node, Subscribers(service.clone())).await? {
+        for mut of_node in
+            ask_each(context.node, |it| it.roles.session, Subscribers(service.clone())).await?
+        {
             all.append(&mut of_node);
         }
     }
@@ -81,13 +87,16 @@ pub(super) async fn counts(context: &Context<'_>) -> Result<Pieces, Refusal> {
         return context.value(&counts);
     }
     let own = local_clients(context.node).await.map_err(core_failure)?;
-    let others = ask_sessions(context.node, Clients).await?;
+    let others = ask_each(context.node, |it| it.roles.session || it.roles.data, Clients).await?;
     let total = |of: fn(&ClientCounts) -> u64| {
         let counts = others.iter().map(of);
         counts.fold(of(&own), u64::saturating_add)
     };
     let persistent = totals.into_persistent_count() as u64;
-    let (connected, connectionless) = (total(|it| it.connected), total(|it| it.connectionless));
+    let lease_clients = others.iter().chain([&own]).flat_map(|it| &it.lease_clients);
+    let lease_clients = BTreeSet::from_iter(lease_clients).len() as u64;
+    let connected = total(|it| it.connected);
+    let connectionless = total(|it| it.connectionless).saturating_add(lease_clients);
     let clients = connected.saturating_add(connectionless);
     for (name, count) in [
         ("subscribeCount", total(|it| it.subscriptions)),
@@ -96,7 +105,10 @@ pub(super) async fn counts(context: &Context<'_>) -> Result<Pieces, Refusal> {
         ("ephemeralIpPortClientCount", connectionless),
         ("persistentIpPortClientCount", persistent),
         ("responsibleInstanceCount", own.publishers),
-        ("responsibleClientCount", own.connected + own.connectionless),
+        (
+            "responsibleClientCount",
+            own.connected + own.connectionless + own.lease_clients.len() as u64,
+        ),
     ] {
         counts[name] = count.into();
     }
@@ -138,6 +150,7 @@ pub(super) async fn local_clients(node: &dyn AdminNode) -> Result<ClientCounts, 
     let mut counts = ClientCounts {
         subscriptions: totals.subscribers,
         publishers: totals.publishers,
+        lease_clients: gather::lease_clients(node).await?,
         ..ClientCounts::default()
     };
     for_each(node, deadline(node), connections, async |row: ConnectionRow| {
@@ -157,12 +170,13 @@ fn connections(after: PageCursor) -> Query {
     Query::Connections { address, after }
 }
 
-/// The answers of all other session nodes.
-async fn ask_sessions<Q: PeerQuery>(
+/// The answers of all other nodes that are selected.
+async fn ask_each<Q: PeerQuery>(
     node: &dyn AdminNode,
+    is_selected: fn(&NodeRecord) -> bool,
     query: Q,
 ) -> Result<Vec<Q::Response>, Refusal> {
-    let results = ask_all(node, |it| it.roles.session, query).await;
+    let results = ask_all(node, is_selected, query).await;
     let responses = results.into_iter().map(|(peer, result)| {
         let name = peer.name;
         let why = || format!("node {name} did not respond");

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_core::query::{DataInfoIdRow, DatumRow, Query};
+use rollcall_core::query::{DatumRow, Query, Selection};
 use rollcall_io::executor::rt;
 use rollcall_meta_core::auth::Permission;
 use rollcall_meta_core::centers::Center;
@@ -19,6 +19,7 @@ use rollcall_protocol::model::version::DatumVersion;
 
 use super::remote_names::RemoteNames;
 use crate::node::{AdminNode, QueryError};
+use crate::queries::copies::OwnPublishers;
 use crate::queries::gather::{deadline, for_each};
 use crate::queries::keys::current_guard;
 use crate::queries::peers::{ask, peer_queries};
@@ -148,15 +149,6 @@ async fn for_each_service(
         Ok(())
     })
     .await?;
-    if !node.facts().is_isolated {
-        return Ok(());
-    }
-    let in_use = |after| Query::DataInfoIds { after };
-    for_each(node, deadline(node), in_use, async |row: DataInfoIdRow| {
-        if row.publishers > 0 {
-            visit(&row.data_info_id, true);
-        }
-        Ok(())
-    })
-    .await
+    OwnPublishers::read(node, Selection::All).await?.services().for_each(|it| visit(it, true));
+    Ok(())
 }

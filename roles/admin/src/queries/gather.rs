@@ -1,13 +1,15 @@
 //! Queries all cores of this node and aggregates the results in bounded memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rollcall_cluster::stats::Stats;
 use rollcall_core::access::cut_offs::ClientAccess;
+use rollcall_core::access::cut_offs::LeaseClientId;
 use rollcall_core::limits;
 use rollcall_core::query::{
     ConfiguratorRow, ConnectionRow, CoreCounts, DataInfoIdRow, DatumRow, FailoverRow, PageCursor,
-    PublisherRow, Query, QueryResult, ResultPage, SharedPublisher, SubscribedRow, SubscriberRow,
+    PublisherRow, Query, QueryResult, ResultPage, Selection, SharedPublisher, SubscribedRow,
+    SubscriberRow,
 };
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::message;
@@ -44,6 +46,20 @@ pub async fn member_counts(
         counts.extend(answer.map(|answer| (id, answer)));
     }
     (counts, silent)
+}
+
+/// The clients of the leases that this node serves.
+pub(crate) async fn lease_clients(
+    node: &dyn AdminNode,
+) -> Result<BTreeSet<LeaseClientId>, QueryError> {
+    let mut clients = BTreeSet::new();
+    let query = |after| Query::Leases(Selection::All, after);
+    for_each(node, deadline(node), query, async |row: SharedPublisher| {
+        clients.insert(LeaseClientId::of(&row.data_info_id, &row.publisher));
+        Ok(())
+    })
+    .await?;
+    Ok(clients)
 }
 
 /// The counters of each core.

@@ -44,7 +44,7 @@ impl ClientConfigs {
 
     /// Waits until this core has every change that any node has acknowledged.
     pub(crate) async fn catch_up(&self, caller: &Caller) -> Result<(), Refusal> {
-        let is_cluster = self.gateway.table().homes().is_cluster();
+        let is_cluster = self.gateway.table().cluster().is_cluster;
         if is_cluster { self.control.catch_up(caller.peer.ip()).await } else { Ok(()) }
     }
 

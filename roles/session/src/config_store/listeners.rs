@@ -202,7 +202,7 @@ impl ClientConfigs {
         }
         let needs_barrier =
             || self.listeners.table.borrow().needs_barrier(id.map(ListenerId::Stream), &request);
-        let is_cluster = self.gateway.table().homes().is_cluster();
+        let is_cluster = self.gateway.table().cluster().is_cluster;
         let passes_barrier = is_cluster && needs_barrier();
         // A node that has meanwhile noticed that it is behind reports no change.
         if passes_barrier

@@ -65,6 +65,11 @@ impl Drop for PendingCall<'_> {
 }
 
 impl WaitingCalls {
+    /// Whether the task of a call still waits. It ends when its client closes the connection.
+    pub(super) fn is_waiting(&self, ticket: usize) -> bool {
+        matches!(self.0.borrow().get(ticket), Some(Waiter::Waiting(_)))
+    }
+
     /// Reserves a ticket, which must get exactly one response.
     pub(crate) fn expect_response(&self) -> PendingCall<'_> {
         let ticket = self.0.borrow_mut().insert(Waiter::Waiting(None));

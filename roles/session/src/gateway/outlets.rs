@@ -13,6 +13,7 @@ use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::support::tables::{Seed, SeededMap};
 
 use super::calls::Call;
+use super::calls::WaitingCalls;
 use super::grpc_client::GrpcClient;
 
 /// The two addresses of a client connection.
@@ -68,12 +69,13 @@ pub(crate) enum Outlet {
 /// The outlets of the connections that have one.
 pub(crate) struct Outlets {
     admission: Arc<Admission>,
+    calls: Rc<WaitingCalls>,
     pub(super) by_id: SeededMap<ConnectId, Outlet>,
 }
 
 impl Outlets {
-    pub(super) fn new(admission: Arc<Admission>, seed: Seed) -> Self {
-        Self { admission, by_id: seed.map() }
+    pub(super) fn new(admission: Arc<Admission>, calls: Rc<WaitingCalls>, seed: Seed) -> Self {
+        Self { admission, calls, by_id: seed.map() }
     }
 
     pub(crate) fn insert(&mut self, id: ConnectId, outlet: Outlet) {
@@ -99,6 +101,10 @@ impl TableHost for Outlets {
     fn admit(&self, address: Option<IpAddr>, holds_file: bool) -> Result<Self::Permit, String> {
         ConnectionlessPermit::acquire(&self.admission, address, holds_file)
             .map_err(|it| it.to_string())
+    }
+
+    fn is_waiting(&self, call: &Call) -> bool {
+        matches!(*call, Call::Task(ticket) if self.calls.is_waiting(ticket))
     }
 
     fn has_room_for_response(&self, id: ConnectId) -> bool {

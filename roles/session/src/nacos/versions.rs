@@ -138,7 +138,7 @@ fn wrap(is_json: bool, body: &[u8]) -> HttpResponse {
     }
 }
 
-/// The response to a heartbeat. It comes from the home node of the instance, which may be a peer.
+/// The v1 response to a heartbeat.
 #[derive(Deserialize)]
 struct HeartbeatResult {
     code: u32,

@@ -9,7 +9,7 @@ use rollcall_core::engine::ClientEffect;
 use rollcall_core::limits;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ClientResponse;
-use rollcall_core::worker::{ClientBacklog, ClientIo};
+use rollcall_core::worker::{ClientBacklog, ClientIo, CoreParts};
 use rollcall_io::executor::mesh::MeshAddress;
 use rollcall_protocol::bolt::{self, Decoded};
 use rollcall_protocol::machine::Instant;
@@ -52,8 +52,9 @@ impl ClientIo for CoreIo {
         let mut has_input = self.poll_sockets();
         // The transports close the connections of these certificates, but a lease has none.
         if let Some(revoked) = self.frontends.revocations.take() {
-            let gateway = &self.frontends.apis.shared.gateway;
-            gateway.update(|table| table.end_leases_of_certificates(|name| revoked.contains(name)));
+            let now = self.now();
+            let data = self.engine_mut().data_mut();
+            data.end_leases_of_certificates(now, move |name| revoked.contains(name));
             has_input = true;
         }
         if unread_for >= limits::ADMISSION_TURN_WHEN_BEHIND {

@@ -57,9 +57,6 @@ impl CoreParts for CoreIo {
             WorkerEffect::Stalled(length) => self.on_stall(length),
             WorkerEffect::Sweep => apis.nacos.sweep(self.handler.engine.now().monotonic),
             WorkerEffect::Connection(change) => self.handler.on_connection_change(change),
-            WorkerEffect::MalformedLease(node) => {
-                tracing::debug!(target: "rollcall_io::links::parcels", peer = node.0, "ignoring a lease message that cannot be decoded");
-            }
             WorkerEffect::Labels(topology) => self.set_labels(&topology.labels),
             WorkerEffect::Topology(topology) => {
                 if let Some(links) = self.links.as_mut().filter(|_| !topology.is_saved) {

@@ -4,7 +4,6 @@ use rollcall_base::log::change_trace::ChangeTracer;
 use rollcall_base::messages::{MeshMessage, ToControl};
 use rollcall_cluster::arrival::PeerArrival;
 use rollcall_core::engine::Engine;
-use rollcall_core::leases::LeaseMessage;
 use rollcall_core::worker::{
     ChannelInput, CoreReport, CoreSample, NodeIo, ProbeEvent, SiblingMessage,
 };
@@ -165,11 +164,6 @@ impl NodeIo for CoreIo {
             // A new link triggers a resync, which covers these messages.
             None => messages.clear(),
         }
-    }
-
-    fn send_lease(&mut self, node: NodeId, message: &LeaseMessage) -> bool {
-        let encode = |protocol| message.encode(protocol);
-        self.messenger().is_some_and(|messenger| messenger.send_lease(node, encode))
     }
 
     fn poll_federation(&mut self) -> bool {

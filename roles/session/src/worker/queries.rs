@@ -3,6 +3,7 @@
 use rollcall_cluster::stats::Stats;
 use rollcall_core::access::Protocol;
 use rollcall_core::access::cut_offs::{ClientAccess, KeyPlan, key_names};
+use rollcall_core::engine::answer_with_leases;
 use rollcall_core::query::{ConnectionRow, PageCursor, Query, QueryResult, ResultPage};
 use rollcall_core::session::queries::TransportInfo;
 use rollcall_io::clock::Clock;
@@ -33,14 +34,22 @@ impl CoreIo {
                 apis.listeners.table().poll_access(&change.after, after.position().0);
             return QueryResult::Access(ResultPage { rows, next: next.map(PageCursor::at) });
         }
+        if let Query::LeaseAccess(plan, after) = query {
+            let change = plan.prepare(&self.frontends.apis.shared.auth.guard.borrow());
+            return QueryResult::Access(self.handler.engine.data().lease_access(change, after));
+        }
         if let Query::Listens(selection, after) = query {
             let table = self.frontends.apis.listeners.table();
             return QueryResult::Listens(table.statuses(selection, *after));
         }
-        let (frontends, handler) = (&mut self.frontends, &mut self.handler);
         if let Query::Listeners(query) = query {
-            return QueryResult::Listeners(frontends.apis.listeners.list(query));
+            return QueryResult::Listeners(self.frontends.apis.listeners.list(query));
         }
+        self.answer_from_engine(query)
+    }
+
+    fn answer_from_engine(&mut self, query: &Query) -> QueryResult {
+        let (frontends, handler) = (&mut self.frontends, &mut self.handler);
         if let Query::Busiest { name_filter } = query {
             let now = handler.engine.now().monotonic;
             return QueryResult::Busiest(handler.engine.data().busiest(now, name_filter));
@@ -64,7 +73,8 @@ impl CoreIo {
             info.traffic = of_sockets.unwrap_or(info.traffic);
             info
         };
-        let answer = handler.engine.session().query(query, facts);
+        handler.engine.handle_queued();
+        let answer = answer_with_leases(&handler.engine, query, facts);
         match answer.expect("either the data role or the session role answers every query") {
             QueryResult::Counts(mut counts) => {
                 handler.engine.data().count(&mut counts);
@@ -114,6 +124,7 @@ impl CoreIo {
         let mut stats = self.handler.stats.clone();
         stats.add(self.handler.engine.session().refresh_stats());
         stats.add(self.handler.engine.data_mut().refresh_stats());
+        stats.publishers += self.handler.engine.data().served_lease_count();
         stats.publishers += self.handler.engine.persistent().served_count();
         self.frontends.bolt.report_traffic(&mut stats);
         let apis = &self.frontends.apis;

@@ -18,7 +18,6 @@ fn assert_queries_follow_writes(node: &Rollcall) {
             "after {after}"
         );
     };
-    // The ports spread the homes of the instances over the nodes.
     for port in 1..=10 {
         let instance = json!({"ip": "provider.invalid", "port": port});
         assert_eq!(grpc.register("shop", &instance)["success"], true);

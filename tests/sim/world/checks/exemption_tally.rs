@@ -44,7 +44,7 @@ pub(crate) enum Exemption {
     LeaseAtIsolatedNode,
     /// An HTTP client has waited too long for silent hosts.
     HttpClientBlocked,
-    /// Only clocks order a deregistration and a registration.
+    /// Only clocks order a gRPC deregistration and a registration.
     OrderedByClocks,
     /// A clock that is far ahead has dated a refreshed list.
     RefreshedAhead,

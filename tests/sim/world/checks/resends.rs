@@ -67,7 +67,7 @@ impl ResendCauses {
         match arrival {
             PeerArrival::Linked(..) => self.on_restart(now),
             PeerArrival::Message(_, message) => self.on_message(now, message),
-            PeerArrival::LinkedFrom(_) | PeerArrival::Lease { .. } => {}
+            PeerArrival::LinkedFrom(_) => {}
         }
     }
 

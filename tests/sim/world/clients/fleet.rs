@@ -21,6 +21,7 @@ mod python;
 mod queriers;
 mod refusals;
 mod releases;
+mod renewers;
 mod settings;
 mod skewed_move;
 
@@ -56,6 +57,7 @@ pub(crate) use last_node::run_last_node;
 pub(crate) use overrides::run_override_ends;
 pub(crate) use refusals::{run_batch_faults, run_partial_refusals, run_refusals};
 pub(in crate::world) use releases::config_key;
+pub(crate) use renewers::{LeaseStep, run_lease_faults, run_lease_schedule};
 pub(crate) use skewed_move::run_skewed_move;
 
 const SERVICES: usize = 3;
@@ -205,6 +207,7 @@ pub(in crate::world) struct Fleet {
     /// The clients that are behind with their pushes, and until when.
     blocked: Vec<(Instant, Target, ConnectId)>,
     guests: Guests,
+    renewers: renewers::Renewers,
     queriers: Queriers,
     settings: SettingsWriter,
     probed: ProbedServices,
@@ -239,6 +242,7 @@ impl Fleet {
             inbox: Vec::new(),
             blocked: Vec::new(),
             guests: Guests::default(),
+            renewers: renewers::Renewers::default(),
             queriers: Queriers::default(),
             settings: SettingsWriter::default(),
             probed: ProbedServices::new(now),
@@ -284,17 +288,12 @@ impl SimWorld {
         }
         let (now, app) = (self.now.monotonic, self.fleet.random.index(SDKS.len()));
         let may_stop = (OVERRIDDEN + 1..FIRST_STEADY).contains(&app);
-        let is_script_waiting = self.scenario.is_drill
-            && app == SCRIPTED
-            && now.since(self.fleet.checks.disturbed_at) < checks::RECOVERY_TIME;
         let provider = &mut self.fleet.apps[app].provider;
         let intent = match self.fleet.random.below(10) {
             0..3 => return self.look_up(app),
             3 => return self.fleet.settings.change_config(now),
             4..7 if app == OVERRIDDEN => return provider.toggle_override(now),
             _ if !provider.is_written => return,
-            // A home that gets the script's request before any heartbeat cannot tell it from the SDK's.
-            _ if is_script_waiting => return,
             4..7 if may_stop => Intent::Deregistered,
             7 if may_stop && matches!(SDKS[app], Sdk::Java1 | Sdk::V1(_)) => Intent::Silent,
             _ => Intent::Registered,

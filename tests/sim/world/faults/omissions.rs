@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rollcall_cluster::arrival::PeerArrival;
 use rollcall_cluster::exchange::{Removal, ToData, ToSession};
+use rollcall_cluster::lease::LeaseDate;
 use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_cluster::replication::{StreamPoint, StreamResume, ToReplica};
 use rollcall_cluster::resync::Resync;
@@ -26,6 +27,7 @@ use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::{CoreId, Incarnation, NodeId, RegisterId};
 use rollcall_protocol::model::version::DatumVersion;
 
+use super::lease_omissions;
 use super::restarts::publishers_in;
 use crate::world::clients::churn::ShardObserver;
 use crate::world::nodes::SimWorld;
@@ -111,16 +113,28 @@ pub(crate) enum OmittedRule {
     ResumedAtSamePoint,
     /// A call that waits for a list is identified without its service.
     CallsKeyedByService,
-    /// The withdrawal of a node that has handed a lease over hides the home's claim.
-    HandoverSparesOtherClaims,
     /// A change right after a subscription is pushed only once.
     PushesRepeated,
     /// A health check without a stream gets code 301.
     HealthCheckNeedsStream,
     /// A subscription whose list is not known yet gets `ErrorResponse`.
     MissingListIsTyped,
-    /// No node receives another's offer of a lease.
-    LeasesOffered,
+    /// An owner applies the writes of leases in the order of their arrival.
+    LeaseTickets,
+    /// A stored write counts as new when it is sent again.
+    StoredWritesKeepTickets,
+    /// A stale write gets a new ticket although its client has left.
+    RetryNeedsClient,
+    /// A replica does not learn the dates of the leases that have ended.
+    LeaseFloor,
+    /// A ticket covers all epochs before the one in the session's slot table.
+    TicketsFromOwner,
+    /// A session forgets a write when the first replica has it.
+    ConfirmedWritesKept,
+    /// An isolated node does not send its writes when it heals.
+    HeldWritesSent,
+    /// A new owner counts from the last write of a lease.
+    GraceAfterFailover,
     /// A cut-off node accepts heartbeats.
     HeartbeatsSentOn,
     /// A node that may be behind reports changes to config listeners.
@@ -189,6 +203,9 @@ impl Observer for CoreObserver {
         }
         if let data::Event::FromNode { message, .. } = event {
             self.received_publishers += publishers_in(&message.content);
+        }
+        if self.omitted.is_some_and(|rule| !lease_omissions::passes(rule, event)) {
+            return false;
         }
         match event {
             data::Event::Linked(_) | data::Event::LinkedFrom(_) => {
@@ -275,15 +292,8 @@ impl CoreObserver {
     }
 
     fn omit_from_request(&self, message: &mut ToData) {
-        let ToData::Remove { removal, .. } = message else {
-            return;
-        };
-        match self.omitted {
-            Some(OmittedRule::UnregisteredAtOnce) => removal.may_return = true,
-            Some(OmittedRule::HandoverSparesOtherClaims) if removal.precedence.timestamp == 0 => {
-                removal.precedence.version += 1;
-            }
-            _ => {}
+        if let ToData::Remove { removal, .. } = message {
+            removal.may_return |= self.omitted == Some(OmittedRule::UnregisteredAtOnce);
         }
     }
 }
@@ -568,7 +578,7 @@ impl SimWorld {
                 | PeerPayload::RetainedEntries { attempt, to: position, .. },
             ) => PeerPayload::ReplicaAck { attempt: *attempt, position: *position },
             (OmittedRule::PreviousReplicasQueried, PeerPayload::RecoveryRequest { .. }) => {
-                PeerPayload::RecoveryResponse(Vec::new())
+                PeerPayload::RecoveryResponse(Vec::new(), LeaseDate::LOWEST)
             }
             _ => return None,
         };

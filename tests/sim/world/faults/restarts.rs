@@ -103,7 +103,7 @@ pub(in crate::world) fn publishers_in(content: &PeerPayload) -> usize {
     match content {
         PeerPayload::ToData(ToData::Put { .. }) => 1,
         PeerPayload::Resync(resync) => resync.claims.len() + in_lists(&resync.visible),
-        PeerPayload::RecoveryResponse(lists) => in_lists(lists),
+        PeerPayload::RecoveryResponse(lists, _) => in_lists(lists),
         PeerPayload::ToSession(ToSession::Snapshot { publishers, .. }) => publishers.len(),
         PeerPayload::ToReplica(
             ToReplica::SnapshotPart { entries, .. } | ToReplica::Entries { entries, .. },

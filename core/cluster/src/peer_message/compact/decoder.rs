@@ -8,6 +8,7 @@ use super::dictionary::read_similar;
 use super::records::read_id;
 use super::{Context, envelope, kind, shape};
 use crate::exchange::{DatumChange, ToData, ToSession, Token};
+use crate::lease::{LeaseDate, SlotDates};
 use crate::limits;
 use crate::peer_message::{PeerMessage, PeerPayload, RetainedEntry};
 use crate::replication::{
@@ -123,6 +124,7 @@ impl FrameReader<'_> {
                     after,
                     to,
                     entries: self.list(Self::entry)?,
+                    lease_dates: self.lease_dates()?,
                 })
             }
             kind::RETAINED_ENTRIES => {
@@ -140,9 +142,10 @@ impl FrameReader<'_> {
                 position: Position(self.input.number()?),
             },
             kind::RESYNC => PeerPayload::Resync(self.resync()?),
-            kind::RECOVERY_RESPONSE => {
-                PeerPayload::RecoveryResponse(self.list(Self::visible_list)?)
-            }
+            kind::RECOVERY_RESPONSE => PeerPayload::RecoveryResponse(
+                self.list(Self::visible_list)?,
+                LeaseDate(self.input.number()?),
+            ),
             _ => return None,
         })
     }
@@ -161,9 +164,13 @@ impl FrameReader<'_> {
         };
         Some(ToReplica::SnapshotPart {
             attempt,
-            number: u32::try_from(marked_number >> 1).ok()?,
+            number: u32::try_from(marked_number >> 2).ok()?,
             entries: self.list(Self::entry)?,
             through,
+            lease_dates: match marked_number & 2 {
+                0 => SlotDates::default(),
+                _ => self.lease_dates()?,
+            },
         })
     }
 
@@ -172,14 +179,20 @@ impl FrameReader<'_> {
         let registration = match self.input.byte()? {
             shape::VERSION_ONLY => None,
             shape::SOLE_PUBLISHER => Some(ReplicatedRegistration::of(self.publisher()?)),
-            shape @ (shape::CLAIMS | shape::TOMBSTONE) => Some(ReplicatedRegistration {
-                register_id: read_id(&mut self.input)?,
-                tombstone: match shape {
-                    shape::CLAIMS => None,
-                    _ => Some(self.context.publishers.read_precedence(&mut self.input)?),
-                },
-                claims: self.short_list(Self::claim)?,
-            }),
+            shape if matches!(shape & !shape::LEASE, shape::CLAIMS | shape::TOMBSTONE) => {
+                Some(ReplicatedRegistration {
+                    register_id: read_id(&mut self.input)?,
+                    tombstone: match shape & !shape::LEASE {
+                        shape::CLAIMS => None,
+                        _ => Some(self.context.publishers.read_precedence(&mut self.input)?),
+                    },
+                    claims: self.short_list(Self::claim)?,
+                    lease: match shape & shape::LEASE {
+                        0 => None,
+                        _ => Some(self.of_lease()?),
+                    },
+                })
+            }
             _ => return None,
         };
         Some(ReplicationEntry { data_info_id, version, registration })
@@ -206,6 +219,20 @@ impl FrameReader<'_> {
         }
     }
 
+    fn lease_dates(&mut self) -> Option<SlotDates> {
+        if self.input.byte()? == 0 {
+            return Some(SlotDates::default());
+        }
+        let latest = self.input.difference(&mut self.context.lease_date)?;
+        let ended = latest.wrapping_sub(self.input.number()?);
+        Some(SlotDates { latest: LeaseDate(latest), ended: LeaseDate(ended) })
+    }
+
+    fn of_lease<T: serde::de::DeserializeOwned>(&mut self) -> Option<T> {
+        let bytes = read_similar(&mut self.input, &mut self.context.leases)?;
+        bincode::DefaultOptions::new().deserialize(bytes).ok()
+    }
+
     fn resync(&mut self) -> Option<Resync> {
         Some(Resync {
             claims: self.list(|it| Some((it.service()?, it.publisher()?)))?,
@@ -215,6 +242,7 @@ impl FrameReader<'_> {
                 Some((service, id, precedence))
             })?,
             visible: self.list(Self::visible_list)?,
+            leases: self.list(Self::of_lease)?,
         })
     }
 

@@ -8,6 +8,7 @@ use super::dictionary::write_similar;
 use super::records::write_id;
 use super::{Context, envelope, kind, shape};
 use crate::exchange::{DatumChange, ToData, ToSession, Token};
+use crate::lease::SlotDates;
 use crate::limits;
 use crate::peer_message::{PeerMessage, PeerPayload};
 use crate::replication::{Position, ReplicationEntry, ToReplica};
@@ -116,8 +117,9 @@ impl PayloadWriter<'_> {
                 self.resync(resync);
                 kind::RESYNC
             }
-            PeerPayload::RecoveryResponse(lists) => {
+            PeerPayload::RecoveryResponse(lists, date) => {
                 self.list(lists, Self::visible_list);
+                write_number(date.0, self.out);
                 kind::RECOVERY_RESPONSE
             }
             _ => self.bincode(payload),
@@ -154,28 +156,31 @@ impl PayloadWriter<'_> {
 
     fn replica_message(&mut self, message: &ToReplica) -> u8 {
         match message {
-            ToReplica::Entries { attempt, after, to, entries } => {
+            ToReplica::Entries { attempt, after, to, entries, lease_dates } => {
                 self.range(*attempt, *after, *to);
                 self.list(entries, Self::entry);
+                self.lease_dates(*lease_dates);
                 kind::ENTRIES
             }
-            ToReplica::SnapshotPart { attempt, number, entries, through } => {
+            ToReplica::SnapshotPart { attempt, number, entries, through, lease_dates } => {
                 write_number(*attempt, self.out);
-                write_number(u64::from(*number) << 1 | u64::from(through.is_some()), self.out);
+                let has_dates = *lease_dates != SlotDates::default();
+                let marks = u64::from(has_dates) << 1 | u64::from(through.is_some());
+                write_number(u64::from(*number) << 2 | marks, self.out);
                 if let Some(position) = through {
                     write_number(position.0, self.out);
                 }
                 self.list(entries, Self::entry);
+                if has_dates {
+                    self.lease_dates(*lease_dates);
+                }
                 kind::SNAPSHOT_PART
             }
         }
     }
 
     fn bincode(&mut self, payload: &PeerPayload) -> u8 {
-        self.scratch.clear();
-        bincode::DefaultOptions::new()
-            .serialize_into(&mut *self.scratch, payload)
-            .expect("writing to a Vec cannot fail");
+        encode(payload, self.scratch);
         write_similar(self.scratch, &mut self.context.bincode, self.out);
         kind::BINCODE
     }
@@ -197,7 +202,8 @@ impl PayloadWriter<'_> {
             return self.publisher(publisher);
         }
         let tombstone = registration.tombstone;
-        self.out.push(tombstone.map_or(shape::CLAIMS, |_| shape::TOMBSTONE));
+        let lease_flag = registration.lease.as_ref().map_or(0, |_| shape::LEASE);
+        self.out.push(tombstone.map_or(shape::CLAIMS, |_| shape::TOMBSTONE) | lease_flag);
         write_id(&registration.register_id, self.out);
         if let Some(tombstone) = tombstone {
             self.context.publishers.write_precedence(tombstone, self.out);
@@ -207,6 +213,23 @@ impl PayloadWriter<'_> {
             writer.out.push(flags);
             writer.publisher(&claim.publisher);
         });
+        if let Some(lease) = &registration.lease {
+            self.of_lease(lease);
+        }
+    }
+
+    /// Most slots have no lease.
+    fn lease_dates(&mut self, dates: SlotDates) {
+        self.out.push(u8::from(dates != SlotDates::default()));
+        if dates != SlotDates::default() {
+            write_difference(dates.latest.0, &mut self.context.lease_date, self.out);
+            write_number(dates.latest.0.wrapping_sub(dates.ended.0), self.out);
+        }
+    }
+
+    fn of_lease(&mut self, value: &impl serde::Serialize) {
+        encode(value, self.scratch);
+        write_similar(self.scratch, &mut self.context.leases, self.out);
     }
 
     fn change(&mut self, change: &DatumChange) {
@@ -234,6 +257,7 @@ impl PayloadWriter<'_> {
             publishers.write_precedence(*precedence, writer.out);
         });
         self.list(&resync.visible, Self::visible_list);
+        self.list(&resync.leases, Self::of_lease);
     }
 
     fn visible_list(&mut self, list: &VisibleList) {
@@ -269,4 +293,10 @@ fn write_token(Token(token): Token, generation: &mut u64, out: &mut Vec<u8>) {
 /// Returns whether the value changed.
 fn update<T: Copy + PartialEq>(previous: &mut T, value: T) -> bool {
     std::mem::replace(previous, value) != value
+}
+
+fn encode(value: &impl serde::Serialize, scratch: &mut Vec<u8>) {
+    scratch.clear();
+    let written = bincode::DefaultOptions::new().serialize_into(scratch, value);
+    written.expect("writing to a Vec cannot fail");
 }

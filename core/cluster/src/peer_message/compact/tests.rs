@@ -2,9 +2,15 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{envelope, kind};
+use crate::deadlines::TimeLeft;
 use crate::exchange::{DatumChange, Denial, OwnerLimit, ToData, ToSession, Token};
+use crate::lease::{
+    LeaseAction, LeaseCall, LeaseCaller, LeaseDate, LeaseTerms, LeaseTimers, ReplicatedLease,
+    SlotDates, Standing, StoredWrite,
+};
 use crate::limits;
 use crate::peer_message::samples::{decode_frame, encode_frame, message, publisher, service};
 use crate::peer_message::{
@@ -15,6 +21,8 @@ use crate::replication::{
 };
 use crate::resync::{Resync, VisibleList};
 use crate::slots::{Epoch, Slot, TableVersion};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::lifetime::HeartbeatDigest;
 use rollcall_protocol::model::lifetime::Registered;
 use rollcall_protocol::model::names::{
     ConnectId, CoreId, DataInfoId, Incarnation, NodeId, RegisterId, mix,
@@ -102,6 +110,46 @@ impl Generator {
         })
     }
 
+    fn dates(&mut self) -> SlotDates {
+        SlotDates { latest: LeaseDate(self.number()), ended: LeaseDate(self.number()) }
+    }
+
+    fn timers(&mut self) -> LeaseTimers {
+        LeaseTimers {
+            unhealthy_after: (self.below(2) == 0).then(|| Duration::from_millis(self.number())),
+            removed_after: Duration::from_millis(self.number()),
+            interval_ms: self.number() as u32,
+        }
+    }
+
+    fn lease(&mut self) -> Box<ReplicatedLease> {
+        Box::new(ReplicatedLease {
+            earlier: vec![HeartbeatDigest::UNKNOWN],
+            caller: (self.below(2) == 0).then(LeaseCaller::default),
+            timers: self.timers(),
+            is_healthy: self.below(2) == 0,
+            left: TimeLeft::until(Instant(self.below(1 << 40)), Instant(0)),
+        })
+    }
+
+    fn stored_write(&mut self) -> StoredWrite {
+        let Publisher { register_id, address, boxes, zone, .. } = (*self.publisher()).clone();
+        let terms = LeaseTerms { boxes, zone, timers: self.timers(), is_healthy: true };
+        let call = Arc::new(LeaseCall {
+            id: register_id,
+            unscoped_id: (self.below(2) == 0).then(|| self.id()),
+            caller: LeaseCaller::default(),
+            peer: address.into(),
+            action: if self.below(2) == 0 { LeaseAction::Put(terms) } else { LeaseAction::End },
+        });
+        let (date, age_ms) = (LeaseDate(self.number()), self.number() as u32);
+        let standing = match self.below(2) {
+            0 => Standing::Held { ticket: date, age_ms, held_for_ms: age_ms },
+            _ => Standing::Confirmed { date, version: self.version(), age_ms },
+        };
+        StoredWrite { service: self.service(), call, standing }
+    }
+
     fn entry(&mut self) -> ReplicationEntry {
         let claim = |it: &mut Self| ReplicatedClaim {
             publisher: it.publisher(),
@@ -115,6 +163,7 @@ impl Generator {
                 register_id: self.id(),
                 tombstone: (self.below(2) == 0).then(|| self.precedence()),
                 claims: self.list(claim).into(),
+                lease: (self.below(2) == 0).then(|| self.lease()),
             }),
         };
         ReplicationEntry { data_info_id: self.service(), version: self.version(), registration }
@@ -157,7 +206,7 @@ impl Generator {
     fn payload(&mut self) -> PeerPayload {
         let (attempt, after, to) = (self.number(), self.number(), self.number());
         let (after, to) = (Position(after), Position(to));
-        match self.below(11) {
+        match self.below(13) {
             0 => PeerPayload::ToData(ToData::Put {
                 data_info_id: self.service(),
                 token: Token(self.number()),
@@ -168,11 +217,13 @@ impl Generator {
                 after,
                 to,
                 entries: self.list(Self::entry),
+                lease_dates: self.dates(),
             }),
             2 => PeerPayload::ToReplica(ToReplica::SnapshotPart {
                 attempt,
                 number: self.number() as u32,
                 entries: self.list(Self::entry),
+                lease_dates: self.dates(),
                 through: (self.below(2) == 0).then_some(to),
             }),
             3 => PeerPayload::RetainedEntries {
@@ -188,9 +239,21 @@ impl Generator {
                 claims: self.list(|it| (it.service(), it.publisher())),
                 removed: self.list(|it| (it.service(), it.id(), it.precedence())),
                 visible: self.list(Self::visible_list),
+                leases: self.list(Self::stored_write),
             }),
-            6 => PeerPayload::RecoveryResponse(self.list(Self::visible_list)),
+            6 => PeerPayload::RecoveryResponse(
+                self.list(Self::visible_list),
+                LeaseDate(self.number()),
+            ),
             7 => PeerPayload::Sealed { position: to },
+            8 => {
+                let StoredWrite { service: data_info_id, call, standing } = self.stored_write();
+                let token = Token(self.number());
+                PeerPayload::ToData(ToData::Lease { data_info_id, token, call, standing })
+            }
+            9 => PeerPayload::LeaseDates(
+                self.list(|it| (Slot(it.number() as u16), LeaseDate(it.number()))),
+            ),
             _ => PeerPayload::ToSession(self.session_message()),
         }
     }
@@ -235,7 +298,7 @@ fn the_layout_never_changes() {
 
     let frame = encode_frame(&mut PeerEncoder::default(), &messages);
 
-    assert_eq!((frame.len(), crc32fast::hash(&frame)), (319_660, 1_565_193_966));
+    assert_eq!((frame.len(), crc32fast::hash(&frame)), (300_585, 2_000_940_342));
 }
 
 #[test]
@@ -282,6 +345,7 @@ fn a_control_message_takes_a_few_bytes() {
         number: 0,
         entries: Vec::new(),
         through: Some(position),
+        lease_dates: SlotDates::default(),
     };
     let payloads = [
         PeerPayload::Sealed { position },
@@ -292,6 +356,22 @@ fn a_control_message_takes_a_few_bytes() {
         let frame = encode_frame(&mut encoder, &[message(slot, payload)]);
         assert!(frame.len() <= 7, "{frame:?}");
     }
+}
+
+#[test]
+fn the_dates_that_follow_earlier_ones_take_two_more_bytes_than_none() {
+    let start = LeaseDate::start_of(Epoch::first_of(3));
+    let dates = |count| SlotDates { latest: LeaseDate(start.0 + count), ended: start };
+    let mut encoder = PeerEncoder::default();
+
+    let [_, _, without, with] =
+        [dates(1), dates(2), SlotDates::default(), dates(3)].map(|lease_dates| {
+            let (after, to, entries) = (Position(1), Position(2), Vec::new());
+            let entries = ToReplica::Entries { attempt: 1, after, to, entries, lease_dates };
+            encode_frame(&mut encoder, &[message(7, PeerPayload::ToReplica(entries))]).len()
+        });
+
+    assert_eq!(with, without + 2);
 }
 
 #[test]

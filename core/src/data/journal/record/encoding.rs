@@ -10,6 +10,7 @@ mod encoder;
 use std::fmt;
 
 use bincode::Options;
+use rollcall_cluster::lease::LeaseDate;
 use rollcall_protocol::encoding::delta::{ByteDelta, DeltaBase};
 use rollcall_protocol::model::boxes::Boxes;
 use rollcall_protocol::model::version::DatumVersion;
@@ -54,6 +55,10 @@ enum EncodedRecord<'a> {
         version: u64,
     },
     Sealed,
+    LeaseDate {
+        slot_start: u64,
+        date: LeaseDate,
+    },
 }
 
 /// The short form of a put, which fits most: the same client and service as the previous record,
@@ -158,6 +163,9 @@ impl<'a> BatchDecoder<'a> {
                 Ok(Record::VersionLimit { version: DatumVersion::new(version) })
             }
             EncodedRecord::Sealed => Ok(Record::Sealed),
+            EncodedRecord::LeaseDate { slot_start, date } => {
+                Ok(Record::LeaseDate { slot_start, date })
+            }
         }
     }
 

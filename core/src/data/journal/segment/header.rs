@@ -2,8 +2,10 @@
 
 /// `RLCLSEG` and a byte that does not occur in text.
 const MAGIC: [u8; 8] = *b"RLCLSEG\x97";
-/// The format that this build writes, and the only one it reads.
-pub(super) const FORMAT: u16 = 3;
+/// The format that this build writes.
+pub(super) const FORMAT: u16 = 4;
+/// The oldest format that is read. It only lacks the dates of leases.
+const FORMAT_MIN: u16 = 3;
 /// The size of a header. Later formats keep this size and the positions of magic, format and
 /// checksum.
 pub(super) const HEADER_BYTES: usize = 56;
@@ -47,7 +49,7 @@ pub enum HeaderError {
     Damaged,
     /// A build with another format wrote the file.
     #[error(
-        "the segment has format {format}, and this version reads format {FORMAT}: run the version that wrote it, or move the \
+        "the segment has format {format}, and this version reads formats {FORMAT_MIN} to {FORMAT}: run the version that wrote it, or move the \
          journal away to start without it"
     )]
     OtherFormat {
@@ -103,7 +105,7 @@ impl SegmentHeader {
             return Err(HeaderError::Damaged);
         }
         let format = u16::from_le_bytes(part(content, 8));
-        if format != FORMAT {
+        if !(FORMAT_MIN..=FORMAT).contains(&format) {
             return Err(HeaderError::OtherFormat { format });
         }
         Ok(Self {
@@ -174,18 +176,32 @@ mod tests {
         }
     }
 
-    #[test]
-    fn another_format_is_distinguished_from_damage() {
+    fn with_format(format: u8) -> Vec<u8> {
         let mut bytes = encoded();
-        bytes[8] = 4;
-        assert_eq!(SegmentHeader::decode(&bytes), Err(HeaderError::Damaged));
-
+        bytes[8] = format;
         let crc = crc32fast::hash(&bytes[..HEADER_BYTES - 4]);
         bytes[HEADER_BYTES - 4..].copy_from_slice(&crc.to_le_bytes());
+        bytes
+    }
 
-        let error = SegmentHeader::decode(&bytes).unwrap_err();
-        assert_eq!(error, HeaderError::OtherFormat { format: 4 });
-        assert!(error.to_string().contains("run the version that wrote it"), "{error}");
+    #[test]
+    fn format_4_is_written_and_format_3_is_read_too() {
+        assert_eq!(encoded(), with_format(4));
+        assert_eq!(SegmentHeader::decode(&with_format(3)), Ok(header()));
+    }
+
+    #[test]
+    fn another_format_is_distinguished_from_damage() {
+        for format in [2, 5] {
+            let mut bytes = encoded();
+            bytes[8] = format;
+            assert_eq!(SegmentHeader::decode(&bytes), Err(HeaderError::Damaged));
+
+            let error = SegmentHeader::decode(&with_format(format)).unwrap_err();
+
+            assert_eq!(error, HeaderError::OtherFormat { format: format.into() });
+            assert!(error.to_string().contains("run the version that wrote it"), "{error}");
+        }
     }
 
     #[test]

@@ -203,10 +203,10 @@ fn golden_bytes() {
     writer.append(&JournalEntry::Sealed, &mut bytes);
     writer.close(&mut bytes);
 
-    let head = b"RLCLSEG\x97\x03\0\x07\0\0\0\0\0\0\0\x01\0\x05\0\0\0\0\0\0\0\xef\xcd\xab\x89\x67\x45\x23\x01";
+    let head = b"RLCLSEG\x97\x04\0\x07\0\0\0\0\0\0\0\x01\0\x05\0\0\0\0\0\0\0\xef\xcd\xab\x89\x67\x45\x23\x01";
     assert_eq!(&bytes[..36], head);
     assert_eq!(&bytes[36..52], header().boot_id);
-    assert_eq!(&bytes[52..56], b"\x57\xf6\xcd\xef");
+    assert_eq!(&bytes[52..56], b"\x79\x5f\x15\x39");
     assert_eq!(&bytes[56..66], b"\x42\x15\xdb\x38\x03\0\x01\x01\x04\x05");
     assert_eq!(&bytes[BLOCK_BYTES - 8..BLOCK_BYTES], b"\x07\0\0\0\0\0\0\0");
     let block = b"\x02\0\0\0\0\0\0\0\xd1\xcc\xc9\x9d\xc7\xbc\x1a\x3c\x02\0\x01\x01\x05";

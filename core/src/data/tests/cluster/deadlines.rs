@@ -1,9 +1,6 @@
 //! When the publishers without a session leave. Moving a slot extends no deadline, and drops none whose client has returned.
 
-use rollcall_cluster::history::{Cause, CauseHint, HintKind};
-use rollcall_protocol::model::lifetime::Lifetime;
 use rollcall_protocol::model::names::ConnectId;
-use rollcall_protocol::model::publisher::Precedence;
 
 use super::moves::hand_over;
 use super::*;
@@ -185,60 +182,25 @@ fn moves_do_not_extend_the_delay_of_a_mass_removal() {
     assert_shrinks_at(&mut nodes, deadline, 1, 0);
 }
 
-/// Registers a lease with a TTL of 100 s through a session, and returns its holder.
-fn put_lease(nodes: &mut TestDataNodes, session: NodeId) -> Holder {
-    let mut lease =
-        published(session, "p", 1).with_lifetime(Lifetime::Lease((100 * SECOND).into()));
-    lease.holder.connect_id.slot = ConnectId::FIRST_VIRTUAL_SLOT;
-    let holder = lease.holder;
-    let put = ToData::Put { data_info_id: id("s"), publisher: Arc::new(lease), token: Token(1) };
-    nodes.send(session, A, PeerPayload::ToData(put));
+/// Registers a lease with a TTL of 100 s through `C`.
+fn put_lease(nodes: &mut TestDataNodes) {
+    nodes.send(C, A, PeerPayload::ToData(crate::data::tests::put_lease(100 * SECOND)));
     nodes.deliver();
-    holder
-}
-
-fn with_lost_lease() -> (TestDataNodes, Instant) {
-    let mut nodes = TestDataNodes::new();
-    put_lease(&mut nodes, C);
-    nodes.incarnations.retain(|(node, _)| *node != C);
-    nodes.commit(&ALL, |_| {});
-    let lost_at = nodes.now.monotonic;
-    (nodes, lost_at)
 }
 
 #[test]
-fn a_lease_that_no_session_takes_over_lasts_for_its_ttl_also_at_the_next_owner() {
-    let (mut nodes, lost_at) = with_lost_lease();
+fn a_lease_outlasts_its_session_node_for_its_ttl_also_at_the_next_owner() {
+    let mut nodes = TestDataNodes::new();
+    put_lease(&mut nodes);
+    let deadline = nodes.now.monotonic + 100 * SECOND;
+    nodes.incarnations.retain(|(node, _)| *node != C);
+    nodes.commit(&ALL, |_| {});
     run_for(&mut nodes, 60 * SECOND);
 
     nodes.a_is_down(&[B]);
     nodes.resync(B, Vec::new());
 
-    assert_shrinks_at(&mut nodes, lost_at + 100 * SECOND, 1, 0);
-}
-
-#[test]
-fn a_lease_that_expires_at_its_next_home_gets_no_further_ttl() {
-    let (mut nodes, lost_at) = with_lost_lease();
-    let holder = put_lease(&mut nodes, B);
-
-    let (data_info_id, register_id) = (id("s"), RegisterId::new("p"));
-    let hint =
-        CauseHint::new(HintKind::Removal, &data_info_id, &register_id, Cause::HeartbeatTimeout);
-    nodes.handle(A, Event::Cause(hint));
-    let removal = Box::new(Removal {
-        holder,
-        precedence: Precedence::LOWEST,
-        may_return: false,
-        successor: None,
-    });
-    nodes.send(
-        B,
-        A,
-        PeerPayload::ToData(ToData::Remove { data_info_id, register_id, removal, token: Token(2) }),
-    );
-
-    assert_shrinks_at(&mut nodes, lost_at + limits::GRACE, 1, 0);
+    assert_shrinks_at(&mut nodes, deadline, 1, 0);
 }
 
 #[test]
@@ -263,7 +225,7 @@ fn an_outage_of_all_sessions_counts_as_a_restart_however_long_it_lasts() {
 #[test]
 fn after_an_outage_of_all_sessions_a_lease_lasts_for_its_ttl() {
     let mut nodes = TestDataNodes::new();
-    put_lease(&mut nodes, C);
+    put_lease(&mut nodes);
     nodes.has_no_sessions = true;
     nodes.incarnations.retain(|(node, _)| *node != C);
     nodes.commit(&ALL, |_| {});

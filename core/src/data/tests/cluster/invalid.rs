@@ -1,5 +1,6 @@
 //! Well-formed peer messages with values that no correct node sends.
 
+use rollcall_cluster::lease::SlotDates;
 use rollcall_cluster::replication::{
     Position, ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ToReplica,
 };
@@ -30,6 +31,7 @@ fn snapshot(entries: Vec<ReplicationEntry>) -> PeerPayload {
         number: 0,
         entries,
         through: Some(Position::default()),
+        lease_dates: SlotDates::default(),
     })
 }
 
@@ -46,6 +48,7 @@ fn step(data_info_id: DataInfoId, register_id: &str, claims: Vec<Publisher>) -> 
             register_id: RegisterId::new(register_id),
             tombstone: None,
             claims: claims.collect(),
+            lease: None,
         }),
     }
 }

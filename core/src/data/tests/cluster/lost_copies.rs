@@ -270,7 +270,7 @@ fn register(nodes: &mut TestDataNodes, instance: &Publisher) {
 }
 
 fn listed(nodes: &TestDataNodes) -> Option<&Publisher> {
-    Some(nodes.data(B).datum(&id("s"))?.find(&RegisterId::new("p"))?)
+    nodes.data(B).datum(&id("s"))?.find(&RegisterId::new("p"))
 }
 
 #[test]

@@ -11,6 +11,7 @@ use rollcall_protocol::model::names::{DataInfoId, RegisterId};
 use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher, Publishers};
 use rollcall_protocol::model::version::DatumVersion;
 
+use super::leases::LocalLeases;
 use crate::limits;
 use crate::session::identity::SessionIdentity;
 
@@ -40,8 +41,6 @@ pub(super) struct DegradedList {
     removed: BTreeMap<RegisterId, (Holder, Precedence)>,
     /// The publishers of `base` that have registered here since the owner fell silent.
     registered: BTreeSet<RegisterId>,
-    /// The publishers of `base` that this node has handed over to another.
-    handed_over: BTreeSet<RegisterId>,
     /// The local claims in the latest list. Those of clients that were sent away end with the isolation, and the
     /// owner may get them from another node a moment later.
     merged: Vec<Arc<Publisher>>,
@@ -79,10 +78,7 @@ impl DegradedList {
     /// Whether anything is recorded that the claims and the shard do not show.
     pub(super) fn has_history(&self) -> bool {
         let has_only_copy = self.base.as_ref().is_some_and(|it| it.source == ListSource::View);
-        has_only_copy
-            || !self.removed.is_empty()
-            || !self.registered.is_empty()
-            || !self.handed_over.is_empty()
+        has_only_copy || !self.removed.is_empty() || !self.registered.is_empty()
     }
 
     /// Takes a list as the last known one, if it is newer.
@@ -123,21 +119,11 @@ impl DegradedList {
         *highest = removal.precedence.max(*highest);
     }
 
-    /// Keeps a local claim that another node has taken over, like any publisher of that node.
-    pub(super) fn on_handed_over(&mut self, id: &RegisterId) {
-        let claim = self.merged.iter().find(|it| it.register_id == *id);
-        if let (Some(base), Some(claim)) = (&mut self.base, claim) {
-            base.publishers.put(Arc::clone(claim));
-        }
-        self.removed.remove(id);
-        // Bounded by the last known list: `merge` drops the others.
-        self.handed_over.insert(id.clone());
-    }
-
     /// Builds the list. `claims` are the active claims of this session.
     pub(super) fn merge(
         &mut self,
         mut claims: Vec<Arc<Publisher>>,
+        leases: &LocalLeases,
         identity: &SessionIdentity,
         service: &DataInfoId,
         bytes_max: usize,
@@ -146,9 +132,9 @@ impl DegradedList {
         let is_known = |id: &RegisterId| base.is_some_and(|it| it.publishers.find(id).is_some());
         self.removed.retain(|id, _| is_known(id));
         self.registered.retain(is_known);
-        self.handed_over.retain(is_known);
         self.merged.clone_from(&claims);
-        let mut publishers = self.remaining(&claims, identity);
+        let mut publishers = self.remaining(&claims, leases, identity);
+        claims.extend(leases.claims().cloned());
         let mut meter = ListMeter::new(service, publishers.iter().map(Arc::as_ref));
         let mut omitted = BTreeSet::new();
         // If the list is full, the earlier registrations stay in it.
@@ -174,7 +160,12 @@ impl DegradedList {
     }
 
     /// The publishers of the last known list that no local client has removed.
-    fn remaining(&self, claims: &[Arc<Publisher>], identity: &SessionIdentity) -> Publishers {
+    fn remaining(
+        &self,
+        claims: &[Arc<Publisher>],
+        leases: &LocalLeases,
+        identity: &SessionIdentity,
+    ) -> Publishers {
         let Some(base) = &self.base else {
             return Publishers::default();
         };
@@ -185,17 +176,19 @@ impl DegradedList {
             base.source == ListSource::Shard
                 && (node, incarnation) == (identity.me.node, identity.incarnation)
                 && !claimed.contains(&listed.register_id)
-                && !self.handed_over.contains(&listed.register_id)
         };
         let listed = base.publishers.iter();
-        let remaining = listed.filter(|it| !self.is_removed(it) && !was_withdrawn(it));
+        let remaining =
+            listed.filter(|it| !self.is_removed(it) && !was_withdrawn(it) && !leases.replaces(it));
         remaining.cloned().collect()
     }
 
     /// Whether a local removal applies to a publisher. If it is listed through another node, the
     /// client must have come here from there. Otherwise only its old connection has closed.
     fn is_removed(&self, listed: &Publisher) -> bool {
-        let Some(&(holder, removal)) = self.removed.get(&listed.register_id) else {
+        let removal =
+            self.removed.get(&listed.register_id).filter(|_| listed.holder != Holder::LEASE);
+        let Some(&(holder, removal)) = removal else {
             return false;
         };
         let Precedence { version, timestamp, stamp } = listed.precedence;

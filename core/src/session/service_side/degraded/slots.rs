@@ -47,11 +47,19 @@ impl DegradedSlots {
         })
     }
 
+    /// Whether this node reaches no other session node.
+    pub(super) fn is_only_session(&self, me: NodeId) -> bool {
+        let mut sessions = self.table.iter().flat_map(|table| table.sessions());
+        sessions.all(|session| session.node == me || self.unreachable.contains(&session.node))
+    }
+
     /// Whether the cluster has removed the session of a connection.
     pub(super) fn was_removed(&self, holder: Holder) -> bool {
         let is_listed =
             |it: &Arc<SlotTable>| it.session(holder.node) == Some(Incarnation(holder.incarnation));
-        !holder.is_same_node(Holder::RESTORED) && !self.table.as_ref().is_none_or(is_listed)
+        !holder.is_owner()
+            && !holder.is_same_node(Holder::RESTORED)
+            && !self.table.as_ref().is_none_or(is_listed)
     }
 
     /// The issuer of a service's versions, if its slot is degraded.

@@ -4,7 +4,6 @@
 //! claim back, whether or not another connection has claimed the id since.
 
 use rollcall_cluster::exchange::{Denial, OwnerLimit, Removal, ToData, Token};
-use rollcall_protocol::instance_text::is_lease;
 use rollcall_protocol::model::names::{DataInfoId, RegisterId};
 use rollcall_protocol::model::publisher::Precedence;
 
@@ -201,7 +200,6 @@ impl SessionRegistrations {
         removed: Precedence,
         actions: &mut Vec<RegistrationAction>,
     ) {
-        let is_check = change.is_in(PutState::Check);
         let (data_info_id, register_id) = (change.data_info_id, change.register_id);
         let is_active = self.ledger.record_refused(&data_info_id, &register_id, token);
         match change.pending {
@@ -209,10 +207,7 @@ impl SessionRegistrations {
                 let refusal = RefusalReason::Superseded { by: removed };
                 actions.push(pending.refused(data_info_id, refusal));
             }
-            None if is_active
-                && (is_check || !self.may_have_moved(&data_info_id, &register_id)) =>
-            {
-                self.unlisted_leases += u64::from(is_check);
+            None if is_active && !self.may_have_moved(&data_info_id, &register_id) => {
                 self.resend_above(data_info_id, register_id, removed, actions);
             }
             None => {}
@@ -220,11 +215,11 @@ impl SessionRegistrations {
     }
 
     /// Whether the client of the active claim may have deregistered at another node. A gRPC client was sent
-    /// away for that. The renewals of a lease lead to a check if its client is still there.
+    /// away for that.
     fn may_have_moved(&self, service: &DataInfoId, id: &RegisterId) -> bool {
         self.find(service, id).is_some_and(|claim| {
             let connection = claim.holder.connect_id;
-            is_lease(claim) || connection.is_grpc() && self.graces.contains(connection)
+            connection.is_grpc() && self.graces.contains(connection)
         })
     }
 

@@ -1,4 +1,4 @@
-//! Checks that a renewed lease, or the instance of a connected gRPC client, is listed. These clients
+//! Checks that the instances of connected gRPC clients are listed. These clients
 //! would never register again by themselves.
 
 use std::collections::BTreeSet;
@@ -7,11 +7,9 @@ use std::sync::Arc;
 use rollcall_cluster::exchange::{ToData, Token};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
-use rollcall_protocol::model::publisher::Publisher;
 
 use super::SessionRegistrations;
 use super::pending::RegistrationAction;
-use super::service::CONFIRMED;
 use super::unconfirmed::{ChangeKind, PutState};
 use crate::limits;
 
@@ -59,36 +57,6 @@ impl SessionRegistrations {
         for (service, id) in BTreeSet::from_iter(claims) {
             self.resend_confirmed(&service, &id, actions);
         }
-    }
-
-    /// Sends the lease's claim to the owner again, unchanged. An owner that hides it rejects it, and
-    /// the claim is then resent above the tombstone. Returns false if this session has no such claim.
-    pub(in crate::session::service_side) fn check_lease(
-        &mut self,
-        service: &DataInfoId,
-        lease: &Publisher,
-        actions: &mut Vec<RegistrationAction>,
-    ) -> bool {
-        let id = &lease.register_id;
-        let claims =
-            self.ledger.find(service, id).filter(|it| it.is_claimed_by(lease.holder.connect_id));
-        match claims {
-            Some(claims) if !claims.is_refused() => {}
-            // A registration that a tombstone hides would wait for the next check.
-            Some(claims) if claims.publisher.holder.connect_id == lease.holder.connect_id => {
-                self.ledger.record_sent(service, id, CONFIRMED);
-            }
-            _ => {
-                self.unlisted_leases += 1;
-                return false;
-            }
-        }
-        if let Some(change) =
-            self.resend_confirmed(service, id, actions).and_then(|it| self.changes.find(it))
-        {
-            change.kind = ChangeKind::resent(PutState::Check);
-        }
-        true
     }
 
     /// Sends the active claim again, unless it was refused or is on its way.

@@ -29,8 +29,6 @@ pub(in crate::session) enum ResponseKind {
     Single,
     /// It counts toward the response to a recorded batch.
     BatchPart,
-    /// A deregistration without a claim has found a lease at the owner.
-    LeaseEndedAtOwner,
 }
 
 impl PendingResponse {
@@ -59,7 +57,7 @@ impl PendingResponse {
     }
 
     /// Whether the client of this deregistration cannot have registered again, as far as clocks can tell. A gRPC client waits
-    /// for this response. The client of a lease may have got one from the lease machine.
+    /// for this response.
     pub(super) fn precludes_new_claim(&self) -> bool {
         let skew = Duration::from_millis(limits::DEREGISTRATION_SKEW_MS.unsigned_abs());
         self.origin.connect_id.is_grpc() || self.waited() < skew

@@ -7,9 +7,7 @@
 //! |---|---|---|
 //! | | A client registers, or the session sends a claim again | `Sent` |
 //! | | A client registers, but the claim of another connection outranks it | `Withheld` |
-//! | | A lease is renewed, and its claim is due for a check | `Check` |
 //! | `Withheld` | Its claim becomes active | `Sent`, under another token |
-//! | `Check` | The session takes another incarnation | `Sent` |
 //! | any | The owner has no room, and no request or only a recorded batch waits | `AwaitingRoom`, under another token |
 //! | `AwaitingRoom` | Its timeout | `Sent` |
 //! | any | The owner has no room for a repeated change, and a request waits | `Sent`, under another token |
@@ -73,8 +71,6 @@ pub(super) enum PutState {
     Sent,
     /// The claim of another connection outranks it, so it was not sent.
     Withheld,
-    /// It repeats a confirmed claim, to learn whether the owner still lists it.
-    Check,
     /// The owner had no room, so it is sent at its next timeout.
     AwaitingRoom,
 }
@@ -136,10 +132,6 @@ impl UnconfirmedChange {
         }
     }
 
-    fn is_unclaimed(&self) -> bool {
-        matches!(self.kind, ChangeKind::Remove { reason: RemovalReason::Unclaimed, .. })
-    }
-
     /// Takes over the rollback target and the count change of the preceding change, which the owner
     /// rejected.
     pub(super) fn inherit(&mut self, restored: Option<Arc<Publisher>>, count_change: CountChange) {
@@ -155,7 +147,7 @@ impl UnconfirmedChange {
     fn is_valid(&self) -> bool {
         let is_own_request = |pending: &PendingResponse| pending.register_id == self.register_id;
         let fits_state = match &self.kind {
-            ChangeKind::Put { previous, state: PutState::Check | PutState::AwaitingRoom } => {
+            ChangeKind::Put { previous, state: PutState::AwaitingRoom } => {
                 previous.is_none() && self.pending.is_none() && self.predecessor.is_none()
             }
             ChangeKind::Put { state: PutState::Withheld, .. } => self.exposure > Exposure::Previous,
@@ -226,22 +218,9 @@ impl UnconfirmedChanges {
         self.slots.get_mut(position)
     }
 
-    /// The requests that wait for the deregistration of an id which their connection has not claimed.
-    pub(super) fn unclaimed_requests(
-        &mut self,
-        service: &DataInfoId,
-        id: &RegisterId,
-    ) -> impl Iterator<Item = &mut PendingResponse> {
-        self.slots.iter_mut().filter_map(move |(_, change)| {
-            let is_named = change.data_info_id == *service && change.register_id == *id;
-            if is_named && change.is_unclaimed() { change.pending.as_mut() } else { None }
-        })
-    }
-
-    /// Keeps deregistrations without a claim from affecting other claims, and checks from overriding a tombstone.
+    /// Keeps deregistrations without a claim from affecting other claims.
     pub(super) fn confine(&mut self) {
         for (_, change) in &mut self.slots {
-            change.leave(PutState::Check);
             if let ChangeKind::Remove { removal, reason: reason @ RemovalReason::Unclaimed } =
                 &mut change.kind
             {

@@ -9,7 +9,6 @@ use rollcall_cluster::exchange::Token;
 use super::SessionRegistrations;
 use super::pending::RegistrationAction;
 use super::unconfirmed::{ChangeKind, PutState};
-use crate::data::is_overdue_lease;
 
 impl SessionRegistrations {
     /// Whether a withheld change is newer than the active claim, and has an open connection. Equal values count too,
@@ -19,7 +18,7 @@ impl SessionRegistrations {
         let Some(change) = self.changes.find(token) else {
             return false;
         };
-        let (ChangeKind::Put { previous, state: PutState::Withheld }, Some(_)) =
+        let (ChangeKind::Put { state: PutState::Withheld, .. }, Some(_)) =
             (&change.kind, &change.pending)
         else {
             return false;
@@ -31,12 +30,8 @@ impl SessionRegistrations {
             return false;
         };
         let (connection, active) = (update.holder.connect_id, &claims.publisher);
-        // The node itself changes the health of a lease, and publishes it again when it moves.
-        let is_from_node = previous.iter().chain([update]).any(|it| is_overdue_lease(it))
-            || !connection.is_grpc() && update.looks_the_same_as(active);
         connection.is_virtual()
             && !self.graces.contains(connection)
-            && !is_from_node
             && update.precedence.version == active.precedence.version
             && update.precedence.timestamp >= active.precedence.timestamp
     }

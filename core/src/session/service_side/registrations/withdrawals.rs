@@ -6,7 +6,7 @@ use rollcall_protocol::model::names::{DataInfoId, RegisterId};
 use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
 
 use super::SessionRegistrations;
-use super::pending::{PendingResponse, RegistrationAction, ResponseKind};
+use super::pending::{PendingResponse, RegistrationAction};
 use super::unconfirmed::{ChangeKind, RemovalReason};
 use crate::session::core_message::CountChange;
 
@@ -73,19 +73,6 @@ impl SessionRegistrations {
                 removal.precedence = Precedence::unversioned_at(wall_ms);
             }
             Some(token)
-        }
-    }
-
-    /// Lets the response to a deregistration show that the owner had a claim without a session.
-    pub(in crate::session::service_side) fn on_found_at_owner(
-        &mut self,
-        service: &DataInfoId,
-        id: &RegisterId,
-    ) {
-        for pending in self.changes.unclaimed_requests(service, id) {
-            if pending.kind == ResponseKind::Single {
-                pending.kind = ResponseKind::LeaseEndedAtOwner;
-            }
         }
     }
 

@@ -14,7 +14,7 @@ use crate::access::{BoltPrincipals, Guard, KeyChange, Revocation};
 use crate::session::ClosedBy;
 use crate::session::request::{BatchInstance, BatchRequest};
 
-const STORED: Result<VirtualOutcome, RefusalReason> = Ok(VirtualOutcome::BatchStored);
+const STORED: Result<(), RefusalReason> = Ok(());
 const REFUSED: BatchVerdict = BatchVerdict::Refused(OwnerLimit::Zones);
 
 impl ClusterFixture {

@@ -178,8 +178,8 @@ fn an_isolated_node_takes_a_copy_that_lacks_an_instance_and_adds_the_instance() 
     let subscriber = cluster.subscribe(A);
     cluster.advance(limits::WITHHELD_AFTER_POWER_LOSS);
 
-    assert_eq!(cluster.history(subscriber).len(), 1);
     assert_eq!(cluster.list(subscriber), [PROBED, NAMED, "remote", UNLISTED]);
+    assert!(cluster.history(subscriber).iter().all(|(_, list)| list.len() == 4));
 }
 
 #[test]

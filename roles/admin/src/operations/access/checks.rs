@@ -57,7 +57,8 @@ pub(crate) async fn obstacle(
     let is_first = !closed::is_closed(&node.meta());
     if is_first && name != ANONYMOUS && !access.requires_keys && !anyway {
         // Scripts rely on the exit code, so the clients of other nodes cause only a warning.
-        let clients = gather::counts(node).await?.connections;
+        let connections = gather::counts(node).await?.connections;
+        let clients = connections + gather::lease_clients(node).await?.len() as u64;
         if clients > 0 {
             let put = plan::put_key(&node.meta(), name, key);
             let lines = effects::foresee(node, access, &[put]).await;

@@ -5,6 +5,9 @@ use rollcall_base::http::params::canonical;
 use rollcall_core::query::{PublisherRow, RegistrationRow, SharedPublisher};
 use rollcall_meta_core::MetaState;
 use rollcall_meta_core::overrides::effective_instances;
+use rollcall_protocol::model::names::DataInfoId;
+
+use crate::node::AdminNode;
 
 pub(super) fn from_row(kind: RegistrationKind, row: &RegistrationRow) -> Registration {
     let id = &row.data_info_id;
@@ -39,6 +42,12 @@ pub(super) fn from_publisher(settings: &MetaState, shared: SharedPublisher) -> R
         instances,
         ..from_row(RegistrationKind::Publisher, &row.registration)
     }
+}
+
+/// The node that serves a lease or a persistent instance of a service. A standalone node has no name.
+pub(crate) fn owner_name(node: &dyn AdminNode, service: &DataInfoId) -> Option<String> {
+    let (_, row) = node.slot_of(service)?;
+    node.cluster()?.name_of(row.owner).map(ToString::to_string)
 }
 
 /// About the size of a registration's texts.

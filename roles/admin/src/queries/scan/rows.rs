@@ -11,10 +11,11 @@ use rollcall_core::query::{
     Selection, SharedPublisher, SubscribedRow, contains_ignoring_case,
 };
 use rollcall_protocol::model::names::{DataInfoId, NodeId};
+use rollcall_protocol::model::publisher::Holder;
 use serde::{Deserialize, Serialize};
 
 use super::page::{self, Page, Table, convert};
-use super::registration::{from_publisher, from_row, text_bytes};
+use super::registration::{from_publisher, from_row, owner_name, text_bytes};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{ScanRequest, ScanTable};
 
@@ -93,7 +94,9 @@ impl<'a> RowSelector<'a> {
             return None;
         }
         let alias = row.publisher.register_id.alias().to_string();
-        let registration = from_publisher(&self.node.meta(), row);
+        let is_lease = row.publisher.holder == Holder::LEASE;
+        let node = is_lease.then(|| owner_name(self.node, &row.data_info_id)).flatten();
+        let registration = Registration { node, ..from_publisher(&self.node.meta(), row) };
         Some(ScanRow::Registration(alias, Box::new(registration)))
     }
 

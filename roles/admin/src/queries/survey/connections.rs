@@ -19,7 +19,7 @@ pub struct ConnectionMatches {
     /// The total number of matches.
     pub count: u64,
     pub first: FirstRows<SocketAddr, ConnectionRow>,
-    /// How many more connections a row sums up. Each instance that is registered over HTTP counts as one.
+    /// How many more connections a row sums up. HTTP clients can share an address.
     #[serde(default)]
     pub further: BTreeMap<SocketAddr, u64>,
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rollcall_base::http::params::canonical;
 use rollcall_base::text::printable::printable;
+use rollcall_core::access::cut_offs::LeaseClientId;
 use rollcall_core::access::cut_offs::{AccessLoss, ClientAccess, KeyPlan, key_names};
 use rollcall_core::access::{KeyChange, Revocation};
 use rollcall_core::limits;
@@ -35,7 +36,10 @@ peer_queries! {
 /// The clients that a change cuts off.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct CutOffs {
+    /// Their number, without the clients of leases.
     count: u64,
+    /// Several nodes may serve the leases of one client.
+    lease_clients: BTreeSet<LeaseClientId>,
     /// Those with the most harmful losses.
     named: BTreeSet<CutOff>,
     /// The nodes whose clients are unknown.
@@ -50,17 +54,20 @@ struct CutOff {
     keys: Vec<Name>,
     app: Name,
     node: Name,
+    lease_client: Option<LeaseClientId>,
 }
 
 impl CutOffs {
-    /// Asks all session nodes. With `requires_keys`, having no key allows nothing.
+    /// Asks all session nodes, and the data nodes for their leases. With `requires_keys`, having no key allows nothing.
     pub(crate) async fn find(node: &dyn AdminNode, edits: KeyEdits, requires_keys: bool) -> Self {
-        let others = ask_all(node, |it| it.roles.session, CutOffsQuery(edits.clone()));
+        let others =
+            ask_all(node, |it| it.roles.session || it.roles.data, CutOffsQuery(edits.clone()));
         let own = local_cut_offs(node, &edits).await.ok();
         let results = SurveyResults::new(node, own, others.await);
         let mut all = Self { unchecked: results.unresponsive, ..Self::default() };
         for (name, of_node) in results.by_node {
             all.count = all.count.saturating_add(of_node.count);
+            all.lease_clients.extend(of_node.lease_clients);
             for client in of_node.named {
                 all.name(CutOff { node: name.clone(), ..client });
             }
@@ -71,7 +78,8 @@ impl CutOffs {
 
     /// A summary and one line for each named client. `verb` is "cuts off" or "would cut off".
     pub(crate) fn lines(&self, is_foreseen: bool) -> Vec<Message> {
-        let (count, shown) = (self.count, self.named.len() as u64);
+        let count = self.count.saturating_add(self.lease_clients.len() as u64);
+        let shown = self.named.len() as u64;
         let mut lines = Vec::new();
         if count > 0 {
             let clients = match count {
@@ -104,7 +112,13 @@ impl CutOffs {
         lines
     }
 
-    fn name(&mut self, client: CutOff) {
+    fn name(&mut self, mut client: CutOff) {
+        let id = client.lease_client;
+        let earlier = self.named.extract_if(.., |it| id.is_some() && it.lease_client == id).next();
+        if let Some(earlier) = earlier {
+            let loss_count = earlier.loss_count.saturating_add(client.loss_count);
+            client = CutOff { loss_count, ..client.min(earlier) };
+        }
         self.named.insert(client);
         if self.named.len() > limits::CUT_OFFS_NAMED_MAX {
             self.named.pop_last();
@@ -116,7 +130,10 @@ impl CutOffs {
         let Some(loss) = client.loss else {
             return;
         };
-        self.count += 1;
+        match client.lease_client {
+            Some(id) => _ = self.lease_clients.insert(id),
+            None => self.count += 1,
+        }
         self.name(CutOff {
             loss,
             loss_count: client.loss_count,
@@ -124,6 +141,7 @@ impl CutOffs {
             keys: key_names(&change.before, &client.principals),
             app: client.app.unwrap_or_default(),
             node: Name::new(),
+            lease_client: client.lease_client,
         });
     }
 
@@ -145,6 +163,7 @@ impl CutOffs {
                 ),
                 app: Name::new(),
                 node: Name::new(),
+                lease_client: None,
             });
         }
     }
@@ -210,7 +229,7 @@ pub(super) async fn local_cut_offs(
     let mut found = CutOffs::default();
     // Bounded by the Bolt connections of this node.
     let mut bolt = BTreeMap::<SocketAddr, ClientAccess>::new();
-    for kind in [Query::ConnectionAccess, Query::PollAccess] {
+    for kind in [Query::ConnectionAccess, Query::PollAccess, Query::LeaseAccess] {
         let query = |after| kind(Arc::clone(&plan), after);
         for_each(node, until, query, async |client: ClientAccess| {
             if client.bolt.is_some() {

@@ -52,7 +52,7 @@ impl NamingHandler {
                 let newest = listed.max_by_key(|it| (it.instance.enabled, it.registered_ms));
                 match newest.map(|it| it.instance) {
                     // Only the list of an isolated node shows what its clients have deregistered.
-                    Some(it) if it.enabled && self.gateway.table().homes().is_isolated() => {
+                    Some(it) if it.enabled && self.gateway.table().cluster().is_isolated => {
                         let list = self.whole_list(&grant, endpoints).await?;
                         service_info::find_host(&list, &requested).map(|_| it)
                     }

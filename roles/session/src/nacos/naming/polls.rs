@@ -104,7 +104,7 @@ impl NamingHandler {
     }
 
     fn cores(&self) -> u16 {
-        self.gateway.table().homes().cores()
+        self.gateway.table().cluster().cores.max(1)
     }
 
     /// The core that pushes to the clients at an address.

@@ -4,9 +4,9 @@
 //! - No list drops a living instance, and no config listener goes back, or gets a draft or the gray version of others.
 //! - A query or a subscription includes the change that its node has just acknowledged.
 //! - After a single fault, a deregistered instance leaves with the failover, and does not return.
-//! - Soon after a change or a fault, every cache is right, and every lease has one publisher.
+//! - Soon after a change or a fault, every cache is right.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rollcall_cluster::history::{Cause, Change, entries_in};
@@ -17,7 +17,6 @@ use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::CoreId;
 use rollcall_protocol::model::version::DatumVersion;
 
-use super::guests::is_guest;
 use super::http::POLL_INTERVAL;
 use super::lists::InstanceList;
 use super::provider::Intent;
@@ -159,10 +158,11 @@ impl SimWorld {
         } else if is_write && !is_end && is_removed {
             provider.split_at = Some(self.now.monotonic);
         }
-        // Only clocks order two requests on different sides of a partition. Within their skew, both orders
+        // Only clocks order two gRPC requests on different sides of a partition. Within their skew, both orders
         // look the same to all nodes.
         let skew = Duration::from_millis(limits::DEREGISTRATION_SKEW_MS.unsigned_abs());
-        let is_ordered = provider.split_at.is_none_or(|at| call.sent_at.since(at) > skew);
+        let is_ordered = !SDKS[call.app].is_grpc()
+            || provider.split_at.is_none_or(|at| call.sent_at.since(at) > skew);
         if is_end && is_healthy && is_ordered {
             provider.ended_at.get_or_insert(self.now.monotonic);
         } else if is_end && is_healthy {
@@ -281,12 +281,6 @@ impl SimWorld {
             *latest = (entry.version, is_removal).max(*latest);
             let is_possible = match entry.cause {
                 Cause::Deregistered => provider.deregistered_at.is_some(),
-                // During a handover, the home's removal may arrive before that of the other node.
-                Cause::Moved => {
-                    !provider.is_wanted()
-                        || provider.wanted_from > 1
-                            && self.now.monotonic.since(provider.changed_at) < SETTLE_TIME
-                }
                 cause => {
                     [Cause::HeartbeatTimeout, Cause::GraceExpired, Cause::Resync].contains(&cause)
                 }
@@ -346,15 +340,8 @@ impl SimWorld {
         let is_late = |it: &&OpenCall| {
             self.is_alive(it.target) && self.now.monotonic.since(it.sent_at) > RECOVERY_TIME
         };
-        if let Some(call) = self.fleet.calls.values().find(is_late) {
-            return Err(format!("a call gets no response: {call:?}"));
-        }
-        let workers = self.processes.iter().flatten().flat_map(|it| &it.workers);
-        let mut clients = workers.flat_map(|it| it.frontend.table.lease_clients());
-        let mut seen = BTreeSet::new();
-        // The lease of a guest moves to its home whenever that has room, also without a fault.
-        let twice = clients.find(|&it| !seen.insert(it) && !is_guest(it));
-        twice.map_or(Ok(()), |it| Err(format!("two nodes publish a lease: {it:?}")))
+        let late = self.fleet.calls.values().find(is_late);
+        late.map_or(Ok(()), |call| Err(format!("a call gets no response: {call:?}")))
     }
 
     fn check_caches(&self, quiet_for: Duration) -> Result<(), String> {

@@ -14,14 +14,11 @@
 //! - The Go SDK with its optional refresh drops lists after it has left a node whose clock is 8 s or more ahead of
 //!   the owner's, until the clock of its next node has caught up. If it moves to such a node during a failover, it
 //!   can lose the latest change until its next refresh.
-//! - An HTTP deregistration removes the next registration only if a member delivers it after that registration, or
-//!   if it was handled by a node whose clock is ahead.
 
 use std::time::Duration;
 
 use rollcall_cluster::slots::{Slot, SlotRow};
-use rollcall_core::leases::homes::LeaseSubject;
-use rollcall_core::leases::{LeaseMessage, LeaseReply};
+use rollcall_core::leases::LeaseReply;
 use rollcall_core::limits;
 use rollcall_core::virtual_connections::{CallResult, Reply};
 use rollcall_protocol::machine::Instant;
@@ -35,29 +32,6 @@ use crate::world::nodes::SimWorld;
 
 /// Clocks that differ by less cannot make a refresh overtake the next change.
 const REFRESH_SKEW_MS_MIN: u64 = 8_000;
-
-/// How the nodes' clocks have dated the lease requests of one application, in Unix milliseconds.
-#[derive(Default)]
-pub(super) struct LeaseDates {
-    highest_ms: u64,
-    /// A deregistration is dated after all earlier requests.
-    end_ms: u64,
-    /// The first registration since then.
-    return_ms: Option<u64>,
-    /// A registration since then has an earlier date.
-    predates_end: bool,
-}
-
-impl LeaseDates {
-    pub(super) fn on_request(&mut self, wall_ms: u64, is_end: bool) {
-        self.highest_ms = self.highest_ms.max(wall_ms);
-        if is_end {
-            self.end_ms = self.highest_ms;
-        }
-        self.return_ms = (!is_end).then(|| self.return_ms.unwrap_or(wall_ms));
-        self.predates_end = !is_end && (self.predates_end || wall_ms <= self.end_ms);
-    }
-}
 
 impl SimWorld {
     /// Lets an instance be missing until it has registered again.
@@ -104,19 +78,12 @@ impl SimWorld {
         }
     }
 
-    /// Whether a node has the connection or the lease of an application's instance.
+    /// Whether a node has the connection of an application's instance. A lease is only in the copies of its slot.
     fn is_published_by(&self, app: usize, node: usize) -> bool {
         let App { sdk, provider, grpc, .. } = &self.fleet.apps[app];
-        if sdk.is_grpc() {
-            return grpc.confirmed == provider.revision
-                && grpc
-                    .wire
-                    .is_some_and(|(target, _)| target.node == node && self.is_alive(target));
-        }
-        let cores = self.processes[node].iter().flat_map(|it| &it.workers);
-        cores
-            .flat_map(|it| it.frontend.table.lease_clients())
-            .any(|client| self.is_subject_of(app, client.subject()))
+        sdk.is_grpc()
+            && grpc.confirmed == provider.revision
+            && grpc.wire.is_some_and(|(target, _)| target.node == node && self.is_alive(target))
     }
 
     /// Forgets the lists that only the deposed owner of a slot knows.
@@ -162,13 +129,9 @@ impl SimWorld {
     /// Begins and ends the excuses of this tick.
     pub(super) fn review_excuses(&mut self) {
         let now = self.now.monotonic;
-        let is_disturbed = now.since(self.fleet.checks.disturbed_at) < SETTLE_TIME;
         let unstable_at = self.fleet.checks.unstable_at;
         let has_settled = |at: Instant| now.since(at.max(unstable_at)) > SETTLE_TIME;
         for (app, sdk) in SDKS.into_iter().enumerate() {
-            if is_disturbed && self.predates_end(app) {
-                self.excuse(app, Exemption::OrderedByClocks);
-            }
             let App { provider, grpc, .. } = &mut self.fleet.apps[app];
             provider.overridden_at.take_if(|at| !provider.is_offline && has_settled(*at));
             if provider.excused_until <= now {
@@ -185,51 +148,6 @@ impl SimWorld {
             if provider.confirmed_at.is_some_and(has_settled) {
                 provider.excused_until = now;
             }
-        }
-    }
-
-    /// Whether a clock that is behind has dated an HTTP registration before the recent deregistration.
-    fn predates_end(&self, app: usize) -> bool {
-        let App { provider, http, .. } = &self.fleet.apps[app];
-        http.dates.predates_end
-            && provider
-                .deregistered_at
-                .is_some_and(|at| self.now.monotonic.since(at) < limits::LEASE_ABSENT_NODE_TIME)
-    }
-
-    /// Excuses an instance whose HTTP deregistration a fault has delayed past its next registration. Only clocks
-    /// order the two.
-    fn excuse_if_ended_late(&mut self, subject: &LeaseSubject) {
-        let is_disturbed = self.now.monotonic.since(self.fleet.checks.disturbed_at) < SETTLE_TIME;
-        if let Some(app) = (0..SDKS.len()).find(|&app| self.is_subject_of(app, subject))
-            && self.fleet.apps[app].provider.is_wanted()
-            && is_disturbed
-            && self.has_returned_within_skew(app)
-        {
-            self.excuse(app, Exemption::OrderedByClocks);
-        }
-    }
-
-    /// Whether an application has registered so soon after its deregistration that the clocks cannot order the two.
-    fn has_returned_within_skew(&self, app: usize) -> bool {
-        let dates = &self.fleet.apps[app].http.dates;
-        let skew_ms = self.scenario.clock_skew_ms_max();
-        dates.return_ms.is_none_or(|it| it <= dates.end_ms + skew_ms)
-    }
-
-    /// Whether the subject of a lease is an application's instance.
-    fn is_subject_of(&self, app: usize, subject: &LeaseSubject) -> bool {
-        let address = self.fleet.apps[app].provider.address();
-        match subject {
-            LeaseSubject::Instance { ip, port } => format!("{ip}:{port}") == address,
-            LeaseSubject::Provider { name, .. } => **name == *address,
-        }
-    }
-
-    /// Notes that a message about a lease has arrived.
-    pub(in crate::world) fn note_lease_message(&mut self, message: &LeaseMessage) {
-        if let Some(subject) = message.deregistered_subject() {
-            self.excuse_if_ended_late(subject);
         }
     }
 

@@ -1,7 +1,7 @@
 //! The Nacos and `/v1` front ends of a simulated core. They turn the calls of the fleet into input of
 //! the production virtual connections and config listeners, and deliver what those return.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -29,6 +29,7 @@ use super::guests::{FLEET_KEY, GUEST_TICKET, GuestCall, principal};
 use super::lists::InstanceList;
 use super::queriers::FIRST_QUERIER_TICKET;
 use super::releases::{config_name, config_of, gray_client};
+use super::renewers::FIRST_RENEWER_TICKET;
 use super::{CallKind, Delivery, SDKS, Sdk, Target};
 use crate::world::faults::omissions::OmittedRule;
 use crate::world::nodes::SimWorld;
@@ -61,19 +62,29 @@ pub(in crate::world) enum FrontendInput {
     /// A client that was behind has read its pushes.
     Writable(ConnectId),
     Guest(GuestCall),
+    /// The request of a renewer.
+    Lease {
+        ticket: u64,
+        caller: Caller,
+        request: LeaseRequest,
+    },
+    /// The client of a call has closed its connection.
+    GiveUp(u64),
 }
 
 /// The sockets of a core's virtual connections.
 pub(in crate::world) struct VirtualSockets {
     limits: Arc<Admission>,
-    leaks_permits: bool,
+    omitted: Option<OmittedRule>,
+    /// The calls whose clients have left.
+    abandoned: BTreeSet<u64>,
     /// The one client that is behind with its pushes.
     blocked: Option<ConnectId>,
 }
 
 impl VirtualSockets {
     pub(in crate::world) fn new(limits: Arc<Admission>, omitted: Option<OmittedRule>) -> Self {
-        Self { limits, leaks_permits: omitted == Some(OmittedRule::PermitsReleased), blocked: None }
+        Self { limits, omitted, abandoned: BTreeSet::new(), blocked: None }
     }
 }
 
@@ -83,10 +94,14 @@ impl TableHost for VirtualSockets {
 
     fn admit(&self, address: Option<IpAddr>, holds_file: bool) -> Result<Self::Permit, String> {
         let permit = ConnectionlessPermit::acquire(&self.limits, address, holds_file).map(Rc::new);
-        if self.leaks_permits {
+        if self.omitted == Some(OmittedRule::PermitsReleased) {
             std::mem::forget(permit.clone());
         }
         permit.map_err(|error| error.to_string())
+    }
+
+    fn is_waiting(&self, ticket: &u64) -> bool {
+        !self.abandoned.contains(ticket) || self.omitted == Some(OmittedRule::RetryNeedsClient)
     }
 
     fn has_room_for_response(&self, _: ConnectId) -> bool {
@@ -285,7 +300,17 @@ impl SimWorld {
                 frontend.table.host.blocked = None;
                 frontend.table.on_writable(id);
             }
-            FrontendInput::Guest(call) => call.start(&mut frontend.table),
+            FrontendInput::Guest(call) => {
+                // The shard has the permits of leases, so the front end leaks one in its place.
+                if frontend.table.host.omitted == Some(OmittedRule::PermitsReleased) {
+                    _ = frontend.table.host.admit(Some(super::guests::ADDRESS.ip()), false);
+                }
+                call.start(&mut frontend.table)
+            }
+            FrontendInput::Lease { ticket, caller, request } => {
+                frontend.table.lease(&caller, request, ticket)
+            }
+            FrontendInput::GiveUp(ticket) => _ = frontend.table.host.abandoned.insert(ticket),
             FrontendInput::Listen(id, md5) => {
                 let has_barrier = self.omitted != Some(OmittedRule::ListenersSpared);
                 let committed = has_barrier.then(|| self.meta.state().settings().configs().clone());
@@ -342,6 +367,11 @@ impl SimWorld {
                 }
                 TableEffect::Respond(ticket @ FIRST_QUERIER_TICKET.., result) => {
                     Some(Delivery::Queried(ticket, result))
+                }
+                TableEffect::Respond(ticket @ FIRST_RENEWER_TICKET.., result) => {
+                    let is_cut_off = table.refuse_if_cut_off().is_err();
+                    self.on_renewer_response(ticket, &result, is_cut_off);
+                    None
                 }
                 TableEffect::Respond(ticket, result) => {
                     let (moving, cut_off) = (table.refuse_if_moving(), table.refuse_if_cut_off());

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rollcall_cluster::admission::connections::ConnectionLimits;
 use rollcall_core::access::{Caller, Principal, Protocol};
-use rollcall_core::leases::{LeaseClient, LeaseRequest};
+use rollcall_core::leases::LeaseRequest;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::virtual_connections::{CallResult, VirtualConnections};
 use rollcall_meta_core::MetaCommand;
@@ -32,7 +32,8 @@ pub(super) const FLEET_KEY: &str = "fleet";
 const GUEST_KEY: &str = "guest";
 /// The ticket of every call of a guest.
 pub(super) const GUEST_TICKET: u64 = u64::MAX;
-const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 3, 0, 1)), 4_000);
+pub(super) const ADDRESS: SocketAddr =
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 3, 0, 1)), 4_000);
 /// The limit of that address on each node.
 const LEASES_PER_NODE_MAX: usize = 1;
 const REGISTRATION_INTERVAL: Duration = Duration::from_secs(5);
@@ -70,10 +71,6 @@ pub(super) fn principal(name: &str) -> Principal {
 fn key_for(services: &str) -> AccessKey {
     AccessKey::new(vec![services.into()], vec![services.into()], AdminRole::Nothing, 1)
         .with_config(vec!["*".into()], Vec::new())
-}
-
-pub(super) fn is_guest(client: &LeaseClient) -> bool {
-    format!("{client:?}").contains(guest_service().data_id())
 }
 
 fn guest_service() -> DataInfoId {

@@ -11,7 +11,6 @@ use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::nacos::Instance;
 
-use super::excuses::LeaseDates;
 use super::frontend::{FrontendInput, Request};
 use super::lists::InstanceList;
 use super::provider::Intent;
@@ -41,7 +40,6 @@ pub(super) struct HttpState {
     /// The revision that the SDK has last registered itself.
     described: Option<u32>,
     pub(super) watch: Option<(Target, ConnectId)>,
-    pub(super) dates: LeaseDates,
 }
 
 /// One request at a time, on its way over the servers.
@@ -188,14 +186,12 @@ impl SimWorld {
             (_, false) => LeaseRequest::end_instance(service, &instance),
         };
         let kind = if writes { CallKind::Write(provider.revision) } else { CallKind::Heartbeat };
-        let (wall_ms, is_end) = (self.now_at(target.node).wall_ms, !provider.is_wanted());
         let (revision, is_scripted) =
             (provider.revision, self.scenario.is_drill && app == SCRIPTED);
         let ticket =
             self.call(app, kind, provider.service, (target, None), Request::Lease(request));
         let state = &mut self.fleet.apps[app].http;
         state.threads[WRITER].awaited = Some((ticket, target));
-        state.dates.on_request(wall_ms, is_end);
         if writes && (!is_scripted || state.described.is_none()) {
             state.described = Some(revision);
         }

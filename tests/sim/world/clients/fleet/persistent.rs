@@ -204,7 +204,7 @@ impl SimWorld {
                 let core = self.scenario.slots.slot_of(service.ring_hash()).core(process.cores());
                 let worker = &process.workers[core.index()];
                 let has_joined =
-                    self.scenario.is_standalone || worker.frontend.table.homes().is_cluster();
+                    self.scenario.is_standalone || worker.frontend.table.cluster().is_cluster;
                 if has_joined && worker.engine.data().is_complete(service) {
                     probed.check(worker.engine.data(), number)?;
                 }

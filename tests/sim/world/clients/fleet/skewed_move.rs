@@ -3,13 +3,10 @@
 
 use std::time::Duration;
 
-use rollcall_core::limits::ClientTimes;
-use rollcall_protocol::machine::Instant;
 use rollcall_protocol::nacos::Instance;
 
 use super::provider::Intent;
 use super::{FIRST_STEADY, OVERRIDDEN, SDKS, Sdk};
-use crate::world::checks::exemption_tally::Exemption;
 use crate::world::nodes::SimWorld;
 use crate::world::{OutageKind, TICK};
 
@@ -35,7 +32,7 @@ pub(crate) fn run_skewed_move(seed: u64, ahead: &[usize]) -> Result<(), String> 
     world.change_instances(seed.is_multiple_of(2));
     while world.now.monotonic < began_at + RUN_TIME {
         world.tick(2 * TICK)?;
-        (0..SDKS.len()).for_each(|app| world.check_confirmed_change(app, began_at + OUTAGE_TIME));
+        (0..SDKS.len()).for_each(|app| world.check_confirmed_change(app));
     }
     world.verdict()
 }
@@ -50,17 +47,7 @@ impl SimWorld {
         }
     }
 
-    /// Whether the returning node has accepted a Nacos 1.x registration while it was cut off, and its clock has dated that
-    /// after the change. Only clocks order the two, so the earlier values can return for the grace period.
-    fn is_dated_ahead(&self, app: usize, healed_at: Instant) -> bool {
-        let provider = &self.fleet.apps[app].provider;
-        let skew = Duration::from_millis(self.skews_ms[0]);
-        SDKS[app] == Sdk::Java1
-            && provider.split_at.is_some_and(|at| at + skew > provider.changed_at)
-            && (healed_at..healed_at + ClientTimes::LEASE.grace).contains(&self.now.monotonic)
-    }
-
-    fn check_confirmed_change(&mut self, app: usize, healed_at: Instant) {
+    fn check_confirmed_change(&mut self, app: usize) {
         let provider = &self.fleet.apps[app].provider;
         let service = &self.fleet.services[provider.service];
         let is_confirmed = SDKS[app] != Sdk::Persistent
@@ -74,12 +61,7 @@ impl SimWorld {
         let texts = datum.publishers().iter().flat_map(|it| it.boxes.texts().flatten());
         let instances = texts.filter_map(|it| Instance::parse(&it.to_string_lossy()));
         let weights = Vec::from_iter(instances.filter(|it| it.ip == wanted.ip).map(|it| it.weight));
-        if weights != Vec::from_iter(provider.is_wanted().then_some(wanted.weight))
-            && !self.exempts(
-                Exemption::OrderedByClocks,
-                weights.len() == 1 && self.is_dated_ahead(app, healed_at),
-            )
-        {
+        if weights != Vec::from_iter(provider.is_wanted().then_some(wanted.weight)) {
             let sdk = SDKS[app];
             self.report(format!(
                 "a confirmed {sdk:?} change is hidden by {weights:?}: {provider:?}"

@@ -17,6 +17,7 @@ const REMOVED: u8 = 2;
 const EMPTY: u8 = 3;
 const VERSION_LIMIT: u8 = 4;
 const SEALED: u8 = 5;
+const LEASE_DATE: u8 = 6;
 
 /// The size of the short form without its data bytes.
 const SHORT_PUT_BYTES: usize = 26;
@@ -55,6 +56,11 @@ impl JournalEntry<'_> {
                 write_number(version.number(), out);
             }
             Self::Sealed => out.push(SEALED),
+            Self::LeaseDate { slot_start, date } => {
+                out.push(LEASE_DATE);
+                write_number(slot_start, out);
+                write_number(date.0, out);
+            }
         }
     }
 }

@@ -1,0 +1,97 @@
+//! Decides whether a silent lease is due, by the rule of [`crate::expiry`].
+
+use std::time::Duration;
+
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
+
+use super::table::Lease;
+use crate::expiry::Obstacles;
+use crate::leases::first_timeout;
+use crate::limits::ClientTimes;
+
+const GRACE: Duration = ClientTimes::LEASE.grace;
+
+/// What may have kept renewals from this shard.
+#[derive(Debug, Default)]
+pub(in crate::data) struct RenewalConditions {
+    pub(in crate::data) obstacles: Obstacles,
+    /// Renewals may go to nodes that this one cannot reach.
+    pub(super) is_cut_off: bool,
+    /// Empty unless this node is isolated.
+    pub(super) unreachable: Vec<NodeId>,
+    /// When a node to which renewals may have gone was last lost. It can be this one.
+    lost_at: Option<Instant>,
+    /// When the first session node returned, and the least time that clients have from then on.
+    outage_end: Option<(Instant, Duration)>,
+}
+
+impl RenewalConditions {
+    pub(in crate::data) fn on_renewals_lost(&mut self, now: Instant) {
+        self.lost_at = Some(now);
+    }
+
+    pub(in crate::data) fn on_outage_ended(&mut self, now: Instant, return_grace: Duration) {
+        self.outage_end = Some((now, return_grace));
+    }
+
+    pub(super) fn on_stall(&mut self, now: Instant) {
+        let grace = self.outage_end.map(|(at, grace)| grace.saturating_sub(now.since(at)));
+        self.on_outage_ended(now, grace.unwrap_or_default());
+    }
+
+    pub(super) fn set_unreachable(&mut self, now: Instant, nodes: &[NodeId]) {
+        if self.unreachable.iter().any(|node| !nodes.contains(node)) {
+            self.obstacles.hold_until(now + GRACE);
+        }
+        self.unreachable = nodes.to_vec();
+    }
+
+    pub(super) fn set_cut_off(&mut self, now: Instant, is_cut_off: bool) {
+        if std::mem::replace(&mut self.is_cut_off, is_cut_off) {
+            self.obstacles.hold_until(now + GRACE);
+        }
+    }
+
+    /// When a lease with this deadline is due, unless the obstacles change.
+    pub(super) fn due_at(&self, deadline: Instant) -> Instant {
+        self.obstacles.expiry(deadline, ClientTimes::LEASE)
+    }
+
+    /// How long a lease that is due stays listed as unhealthy. A long grace period after an outage includes that time.
+    pub(super) fn unhealthy_time(&self, lease: &Lease) -> Duration {
+        let removed_after = lease.timers.removed_after;
+        let left = removed_after - first_timeout(lease.timers, lease.is_healthy);
+        match self.outage_end {
+            Some((ended_at, grace))
+                if lease.renewed_at < Some(ended_at) && lease.deadline <= ended_at + grace =>
+            {
+                left.min(removed_after.saturating_sub(grace))
+            }
+            _ => left,
+        }
+    }
+
+    /// Gives a lease the time that an outage or the loss of a node has taken from its client. If it `is_blocked`, its renewals
+    /// do not reach this shard.
+    pub(super) fn postpone(&self, now: Instant, lease: &mut Lease, is_blocked: bool) {
+        let timeout = first_timeout(lease.timers, lease.is_healthy);
+        if is_blocked {
+            lease.extend_to(now + GRACE);
+        }
+        if let Some((ended_at, return_grace)) = self.outage_end
+            && lease.renewed_at < Some(ended_at)
+        {
+            lease.extend_to(ended_at + timeout.max(return_grace));
+        }
+        // Only once, because a node that keeps failing must not keep a dead client listed.
+        if let Some(lost_at) = self.lost_at
+            && lease.is_healthy
+            && !lease.is_extended
+            && lease.deadline < lost_at + timeout.min(GRACE)
+            && lost_at <= self.due_at(lease.deadline)
+        {
+            (lease.deadline, lease.is_extended) = (lost_at + timeout.min(GRACE), true);
+        }
+    }
+}

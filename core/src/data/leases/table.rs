@@ -1,0 +1,291 @@
+//! What a shard knows of each lease besides its claim, and the order in which those that it serves are due.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rollcall_cluster::deadlines::TimeLeft;
+use rollcall_cluster::lease::{LeaseCall, LeaseCaller, LeaseTimers, ReplicatedLease};
+use rollcall_protocol::machine::{Instant, earliest};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::support::budget::{BudgetShare, MemoryBudget, RemovalAllowance};
+use rollcall_protocol::support::tables::{Seed, SeededMap};
+
+use super::bans::Bans;
+use super::clients::LeaseClients;
+use super::dates::LeaseDates;
+use super::descriptions::Descriptions;
+use super::expiry::RenewalConditions;
+use crate::access::cut_offs::LeaseClientId;
+use crate::leases::{LeaseKey, first_timeout, has_login_of};
+use crate::limits;
+
+pub(super) type TableKey = (DataInfoId, LeaseKey);
+
+#[derive(Debug)]
+pub(super) struct Lease {
+    /// The id of its claim.
+    pub(super) id: RegisterId,
+    /// `None` if it was rebuilt from a list, and its client has sent nothing since.
+    pub(super) caller: Option<LeaseCaller>,
+    pub(super) timers: LeaseTimers,
+    pub(super) is_healthy: bool,
+    /// When it becomes unhealthy or is removed.
+    pub(super) deadline: Instant,
+    /// When this owner has last received a request for it.
+    pub(super) renewed_at: Option<Instant>,
+    /// When an isolated node has answered its latest write, if one has.
+    pub(super) held_at: Option<Instant>,
+    pub(super) descriptions: Descriptions,
+    /// The loss of a node has postponed the deadline since then.
+    pub(super) is_extended: bool,
+    /// Its entry among the deadlines, if this shard serves it. A renewal leaves that early entry where it is.
+    scheduled_at: Option<Instant>,
+    /// The client that it counts as, if this shard serves it.
+    pub(super) client: Option<LeaseClientId>,
+    /// What a single node has charged for it.
+    pub(super) charged_bytes: usize,
+}
+
+impl Lease {
+    /// A lease whose timers start now.
+    pub(super) fn new(now: Instant, id: RegisterId, timers: LeaseTimers, is_healthy: bool) -> Self {
+        Self {
+            id,
+            caller: None,
+            timers,
+            is_healthy,
+            deadline: now + first_timeout(timers, is_healthy),
+            renewed_at: None,
+            held_at: None,
+            descriptions: Descriptions::default(),
+            is_extended: false,
+            scheduled_at: None,
+            client: None,
+            charged_bytes: 0,
+        }
+    }
+
+    pub(super) fn extend_to(&mut self, deadline: Instant) {
+        self.deadline = self.deadline.max(deadline);
+    }
+}
+
+/// The leases that a shard serves or replicates.
+#[derive(Debug)]
+pub(in crate::data) struct LeaseTable {
+    leases: SeededMap<TableKey, Box<Lease>>,
+    deadlines: BTreeSet<(Instant, TableKey)>,
+    /// The leases of certificates that have a login. Their ids do not show the key that their client may use next.
+    with_logins: BTreeSet<TableKey>,
+    pub(in crate::data) dates: LeaseDates,
+    pub(in crate::data) conditions: RenewalConditions,
+    pub(super) clients: LeaseClients,
+    /// A cluster node charges its leases with all else that it stores.
+    pub(super) share: Option<BudgetShare>,
+    pub(super) bans: Bans,
+}
+
+impl LeaseTable {
+    pub(in crate::data) fn new(seed: Seed) -> Self {
+        Self {
+            leases: seed.map(),
+            deadlines: BTreeSet::new(),
+            with_logins: BTreeSet::new(),
+            dates: LeaseDates::default(),
+            conditions: RenewalConditions::default(),
+            clients: LeaseClients::default(),
+            share: None,
+            bans: Bans::default(),
+        }
+    }
+
+    pub(in crate::data) fn set_budget(&mut self, memory: &Arc<MemoryBudget>) {
+        self.share = Some(memory.share());
+        self.dates.allowance = RemovalAllowance::new(memory);
+    }
+
+    pub(in crate::data) fn is_empty(&self) -> bool {
+        self.leases.is_empty()
+    }
+
+    pub(in crate::data) fn served_count(&self) -> usize {
+        self.deadlines.len()
+    }
+
+    /// The memory of the leases, without their claims.
+    pub(in crate::data) fn bytes(&self) -> usize {
+        self.leases.len() * limits::LEASE_BYTES
+    }
+
+    /// What a single node has charged for its leases.
+    pub(in crate::data) fn charged_bytes(&self) -> usize {
+        self.share.as_ref().map_or(0, BudgetShare::used)
+    }
+
+    pub(super) fn get(&self, key: &TableKey) -> Option<&Lease> {
+        self.leases.get(key).map(Box::as_ref)
+    }
+
+    /// After a change that brings the deadline forward, [`Self::schedule`] must follow.
+    pub(super) fn get_mut(&mut self, key: &TableKey) -> Option<&mut Lease> {
+        self.leases.get_mut(key).map(Box::as_mut)
+    }
+
+    /// The lease that the sender of a call has registered with a certificate, before its key existed.
+    pub(super) fn find_by_login(&self, service: &DataInfoId, call: &LeaseCall) -> Option<TableKey> {
+        let unscoped = call.unscoped_id.as_ref()?;
+        let mut keys = self.with_logins.iter().filter(|(of, _)| of == service);
+        let found = keys.find(|key| {
+            let caller = self.get(key).and_then(|lease| lease.caller.as_ref());
+            caller.is_some_and(|caller| has_login_of(caller, call))
+                && key.1.matches(&unscoped.scoped_to(key.1.id().owner()))
+        });
+        found.cloned()
+    }
+
+    /// Adds a lease, in place of the one with this key.
+    pub(super) fn insert(&mut self, key: TableKey, lease: Lease) {
+        self.remove(&key);
+        let caller = lease.caller.as_ref();
+        if caller.is_some_and(|caller| caller.principal.is_some() && caller.login.is_some()) {
+            self.with_logins.insert(key.clone());
+        }
+        if let Some(share) = self.share.as_mut().filter(|_| lease.charged_bytes > 0) {
+            share.replace(0, lease.charged_bytes);
+        }
+        self.leases.insert(key, Box::new(lease));
+    }
+
+    pub(super) fn remove(&mut self, key: &TableKey) {
+        self.stop_serving(key);
+        let Some(lease) = self.leases.remove(key) else {
+            return;
+        };
+        self.with_logins.remove(key);
+        if let Some(share) = self.share.as_mut().filter(|_| lease.charged_bytes > 0) {
+            share.replace(lease.charged_bytes, 0);
+        }
+        if self.leases.capacity() / 8 > self.leases.len().max(1_024) {
+            self.leases.shrink_to(2 * self.leases.len());
+        }
+    }
+
+    /// Makes sure that a lease is examined by its deadline.
+    pub(super) fn schedule(&mut self, key: &TableKey) {
+        if let Some(lease) = self.leases.get_mut(key)
+            && lease.scheduled_at.is_none_or(|at| lease.deadline < at)
+        {
+            if let Some(at) = lease.scheduled_at.replace(lease.deadline) {
+                self.deadlines.remove(&(at, key.clone()));
+            }
+            self.deadlines.insert((lease.deadline, key.clone()));
+        }
+    }
+
+    pub(super) fn stop_serving(&mut self, key: &TableKey) {
+        let Some(lease) = self.leases.get_mut(key) else {
+            return;
+        };
+        if let Some(at) = lease.scheduled_at.take() {
+            self.deadlines.remove(&(at, key.clone()));
+        }
+        if let Some(client) = lease.client.take() {
+            self.clients.remove(client);
+        }
+    }
+
+    pub(in crate::data) fn next_timeout(&self) -> Option<Instant> {
+        earliest([self.next_due_at(), self.dates.next_timeout()])
+    }
+
+    fn next_due_at(&self) -> Option<Instant> {
+        self.deadlines.first().map(|&(at, _)| self.conditions.due_at(at))
+    }
+
+    /// Takes a lease whose entry is due. It must be scheduled again, or removed.
+    pub(super) fn pop_due(&mut self, now: Instant) -> Option<TableKey> {
+        self.next_due_at().filter(|&at| at <= now)?;
+        let (_, key) = self.deadlines.pop_first()?;
+        self.leases.get_mut(&key)?.scheduled_at = None;
+        Some(key)
+    }
+
+    /// Returns the lease if it is still due after all that its client is owed, and the time until its removal.
+    pub(super) fn confirm_due(
+        &mut self,
+        now: Instant,
+        key: &TableKey,
+        is_blocked: bool,
+    ) -> Option<(&mut Lease, Duration)> {
+        let lease = self.leases.get_mut(key)?;
+        if self.conditions.due_at(lease.deadline) <= now {
+            self.conditions.postpone(now, lease, is_blocked);
+        }
+        let left = self.conditions.unhealthy_time(lease);
+        (self.conditions.due_at(lease.deadline) <= now).then_some((lease, left))
+    }
+
+    /// What a replica needs beside the claim with this id.
+    pub(in crate::data) fn export(
+        &self,
+        now: Instant,
+        service: &DataInfoId,
+        id: &RegisterId,
+    ) -> Option<Box<ReplicatedLease>> {
+        let lease = self.get(&key_of(service, id))?;
+        Some(Box::new(ReplicatedLease {
+            caller: lease.caller.clone(),
+            timers: lease.timers,
+            is_healthy: lease.is_healthy,
+            earlier: lease.descriptions.earlier.clone(),
+            left: TimeLeft::until(lease.deadline, now),
+        }))
+    }
+
+    pub(in crate::data) fn import(
+        &mut self,
+        now: Instant,
+        service: &DataInfoId,
+        id: &RegisterId,
+        replicated: ReplicatedLease,
+    ) {
+        let ReplicatedLease { caller, timers, is_healthy, earlier, left } = replicated;
+        let lease = Lease::new(now, id.clone(), timers, is_healthy);
+        let (deadline, descriptions) = (left.deadline(now), Descriptions::after(earlier));
+        self.insert(key_of(service, id), Lease { caller, deadline, descriptions, ..lease });
+    }
+
+    /// Drops the lease whose claim with this id has left the shard.
+    pub(in crate::data) fn on_claim_removed(&mut self, service: &DataInfoId, id: &RegisterId) {
+        let key = key_of(service, id);
+        if self.get(&key).is_some_and(|lease| lease.id == *id) {
+            self.remove(&key);
+        }
+    }
+
+    /// Checks that exactly the leases with these claims are served. For the simulator and tests.
+    pub(in crate::data) fn check_served<'a>(
+        &self,
+        claims: impl Iterator<Item = (&'a DataInfoId, &'a RegisterId)>,
+    ) -> Result<(), String> {
+        let mut served = BTreeSet::new();
+        for (service, id) in claims {
+            let key = key_of(service, id);
+            let lease = self.get(&key).filter(|lease| lease.id == *id);
+            let is_timed =
+                |lease: &Lease| lease.scheduled_at.is_some_and(|at| at <= lease.deadline);
+            if !lease.is_some_and(is_timed) || !served.insert(key) {
+                return Err(format!("the lease {id} of {service} has no timer of its own"));
+            }
+        }
+        match self.deadlines.iter().find(|(_, key)| !served.contains(key)) {
+            Some((_, key)) => Err(format!("{key:?} has a timer, but is not served")),
+            None => Ok(()),
+        }
+    }
+}
+
+pub(super) fn key_of(service: &DataInfoId, id: &RegisterId) -> TableKey {
+    (service.clone(), LeaseKey::of(id))
+}
