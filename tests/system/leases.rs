@@ -78,7 +78,7 @@ fn a_deregistration_at_the_majority_stays_after_the_partition_heals() {
     let mut unmarked = BTreeSet::from_iter(services());
     while !unmarked.is_empty() {
         for value in watching[0].list().strings() {
-            let service = services().into_iter().find(|it| value == Text::from(it.as_str()));
+            let service = services().into_iter().find(|it| value.eq(&Text::from(it.as_str())));
             unmarked.remove(&service.unwrap_or_else(|| panic!("{value:?} is listed again")));
         }
     }
