@@ -53,7 +53,7 @@ fn the_totals_count_stored_instances_and_each_instance_of_a_connection() {
     visit.open("connections");
     visit.browser.screenshot("connections");
     let counts = "[...document.querySelectorAll('tbody [data-label=publishers]')].map(it => +it.textContent).sort()";
-    assert_eq!(visit.browser.evaluate(counts), json!([4, 5]));
+    assert_eq!(visit.browser.evaluate(counts), json!([5]), "a lease is no connection");
 }
 
 #[test]
