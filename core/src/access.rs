@@ -23,7 +23,8 @@ pub use grants::{GrantTable, HeldRegistration, ListFormat};
 #[cfg(test)]
 pub(crate) use guard::tests;
 pub use guard::{ConfigGrant, Credential, Grant, Guard, Verification, check_name, check_service};
-pub use identity::{Caller, ConnectionIdentity, Principal, Protocol};
+pub use identity::ConnectionIdentity;
 pub use refusal_limiter::RefusalLimiter;
 pub use revocation::{BoltPrincipals, KeyChange, Revocation};
+pub use rollcall_protocol::model::caller::{Caller, Principal, Protocol};
 pub use throttle::{Attempt, EstablishedKeys, GuessTarget, SecretKind, Throttle, Verdict};

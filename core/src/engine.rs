@@ -301,7 +301,7 @@ impl<O: Observer> Engine<O> {
         }
         self.settle();
         self.session.set_unreachable(self.now, nodes, &mut self.session_effects);
-        self.data.set_unreachable(self.now.monotonic, nodes);
+        self.data.renewal_conditions().set_unreachable(self.now.monotonic, nodes);
         self.persistent().on_cluster_changed();
         self.settle();
     }
@@ -309,7 +309,7 @@ impl<O: Observer> Engine<O> {
     /// Sets whether this node is isolated while other session nodes may be up.
     pub fn set_cut_off(&mut self, is_cut_off: bool) {
         self.session.set_cut_off(is_cut_off);
-        self.data.set_cut_off(self.now.monotonic, is_cut_off);
+        self.data.renewal_conditions().set_cut_off(self.now.monotonic, is_cut_off);
     }
 
     /// Takes the signs of overload of all nodes. Grace periods last longer while clients may be unable to register.

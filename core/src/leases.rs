@@ -34,9 +34,10 @@ mod client;
 mod request;
 mod ticket;
 
-pub(crate) use caller::{adopt_credentials, has_login_of, is_ended_by, is_importer};
+pub(crate) use caller::{adopt_credentials, has_login_of, is_importer};
 pub(crate) use claim::{
-    ClaimOrigin, LeaseKey, claim_for, digest_of, find_claim, redescribed, terms_of, with_health,
+    ClaimOrigin, LeaseKey, claim_for, digest_of, find_claim, redescribed, retimed, terms_of,
+    with_health,
 };
 pub(crate) use request::first_timeout;
 pub use request::{LeaseReply, LeaseRequest};

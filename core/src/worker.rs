@@ -162,7 +162,7 @@ impl<R> WorkerMachine<R> {
             host.update_table(|table, engine| {
                 table.on_stall(length);
                 let now = engine.now().monotonic;
-                engine.data_mut().on_stall(now);
+                engine.data_mut().renewal_conditions().on_stall(now);
             });
         }
         let mut worked = match turn.kind {

@@ -33,6 +33,7 @@ use rollcall_meta_core::config_store::{
 };
 use rollcall_meta_core::membership::{HealthReport, HealthSummary, RoundRequest};
 use rollcall_meta_core::{MetaCommand, RegistrationSide, Switch};
+use rollcall_protocol::model::caller::Protocol;
 use rollcall_protocol::model::names::{ClientClass, NodeId, RegisterId};
 use rollcall_protocol::refusal::RefusalKind;
 use serde::de::DeserializeOwned;
@@ -77,7 +78,7 @@ fn links() -> Json {
     let layouts = layouts.with::<Hello>().with::<RegisterId>();
     let layouts = layouts.with::<OwnerLimit>().with::<Denial>();
     let layouts = layouts.with::<Proof>().with::<RefusalKind>().with::<Standing>();
-    let layouts = layouts.with::<LeaseAction>().with::<LeaseOutcome>();
+    let layouts = layouts.with::<Protocol>().with::<LeaseAction>().with::<LeaseOutcome>();
     let layouts = layouts.with::<BatchVerdict>().with::<ClaimEvent>();
     let layouts = layouts.with::<exchange::DatumChange>().with::<ToData>();
     let layouts = layouts.with::<ToSession>().with::<ToReplica>();

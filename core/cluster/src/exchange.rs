@@ -81,8 +81,6 @@ pub enum ToData {
     },
     /// A request about a lease. Until `LeaseDone` arrives, it is resent whenever the stream restarts.
     Lease {
-        #[serde(with = "brief")]
-        data_info_id: DataInfoId,
         /// Returned in `LeaseDone`.
         token: Token,
         call: Arc<LeaseCall>,
@@ -100,8 +98,8 @@ impl ToData {
             | Self::Interest { data_info_id, .. }
             | Self::Version { data_info_id, .. }
             | Self::CheckCopy { data_info_id, .. }
-            | Self::Lease { data_info_id, .. }
             | Self::NoInterest { data_info_id } => data_info_id,
+            Self::Lease { call, .. } => &call.service,
         }
     }
 }
@@ -123,6 +121,13 @@ pub struct Removal {
     pub may_return: bool,
     /// The session's remaining claim, if another of its connections has the same id.
     pub successor: Option<Arc<Publisher>>,
+}
+
+impl Removal {
+    /// A final removal of one holder's claim, which affects no other claim.
+    pub fn unclaimed(holder: Holder) -> Self {
+        Self { holder, precedence: Precedence::UNCLAIMED, may_return: false, successor: None }
+    }
 }
 
 /// The changes of one gRPC call. The owner applies all of them in one step, or none.

@@ -2,21 +2,20 @@
 //!
 //! `rollcall_core::leases` has the rules.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_protocol::model::boxes::Boxes;
+use rollcall_protocol::model::caller::Caller;
 use rollcall_protocol::model::lifetime::HeartbeatDigest;
-use rollcall_protocol::model::names::{DataInfoId, Name, RegisterId};
-use rollcall_protocol::model::proof::Proof;
+use rollcall_protocol::model::names::{DataInfoId, Name, RegisterId, brief};
 use rollcall_protocol::model::publisher::{Holder, Publisher};
 use rollcall_protocol::model::version::DatumVersion;
-use rollcall_protocol::refusal::Refusal;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde::{Deserialize, Serialize};
 
 use crate::deadlines::TimeLeft;
-use crate::exchange::OwnerLimit;
+use crate::exchange::{OwnerLimit, ToData, Token};
 use crate::slots::Epoch;
 
 /// Orders the lease writes of a slot: the ownership epoch, followed by a count of the writes.
@@ -58,25 +57,6 @@ pub struct SlotDates {
     pub ended: LeaseDate,
 }
 
-/// A key or certificate, and the proof that a client holds it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Credential {
-    pub name: Arc<str>,
-    /// The key's creation time. `None` for a certificate.
-    pub generation: Option<u64>,
-    pub proof: Proof,
-}
-
-/// The client whose permissions keep a lease listed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LeaseCaller {
-    /// The owner of the registration.
-    pub principal: Option<Credential>,
-    /// A key that the client holds if it exists, now or later.
-    pub login: Option<Credential>,
-    pub is_operator: bool,
-}
-
 /// How long a lease lasts without a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseTimers {
@@ -105,6 +85,8 @@ pub enum LeaseAction {
     Put(LeaseTerms),
     /// Restarts the timers. A full heartbeat has the terms with which an unknown lease is created.
     Heartbeat(Option<LeaseTerms>),
+    /// Renews a Nacos instance, and puts these heartbeat timers into its metadata.
+    Retime([Option<u32>; 3]),
     /// Deregisters.
     End,
     /// The lease has expired at the only session node that was running.
@@ -116,7 +98,7 @@ impl LeaseAction {
     pub fn terms(&self) -> Option<&LeaseTerms> {
         match self {
             Self::Put(terms) | Self::Heartbeat(Some(terms)) => Some(terms),
-            Self::Heartbeat(None) | Self::End | Self::Expire => None,
+            Self::Heartbeat(None) | Self::Retime(_) | Self::End | Self::Expire => None,
         }
     }
 
@@ -128,14 +110,26 @@ impl LeaseAction {
 /// An authorized request about one lease of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseCall {
+    #[serde(with = "brief")]
+    pub service: DataInfoId,
     /// The id of the registration, scoped to its owner.
     pub id: RegisterId,
     /// The id before that, if the caller has a key or a certificate.
     pub unscoped_id: Option<RegisterId>,
-    pub caller: LeaseCaller,
-    /// The client's address.
-    pub peer: SocketAddr,
+    pub caller: Caller,
     pub action: LeaseAction,
+}
+
+impl LeaseCall {
+    pub fn with_action(&self, action: LeaseAction) -> Arc<Self> {
+        Arc::new(Self { action, ..self.clone() })
+    }
+
+    /// The size of its names and its value.
+    pub fn text_bytes(&self) -> usize {
+        let terms = self.action.terms().map_or(0, |it| it.zone.len() + it.boxes.bytes().len());
+        self.service.len() + self.id.text_bytes() + terms
+    }
 }
 
 /// Decides whether a write may replace the state of its lease.
@@ -143,30 +137,24 @@ pub struct LeaseCall {
 pub enum Standing {
     /// Its client waits. It applies unless the lease was written after the ticket.
     Waiting { ticket: LeaseDate },
-    /// An isolated node has answered it. It applies under the same condition.
-    Held {
-        ticket: LeaseDate,
-        /// The time since the client's last request.
-        age_ms: u32,
-        /// The time since the answer.
-        held_for_ms: u32,
-    },
-    /// An owner has confirmed it. It applies if the lease has an earlier date.
-    Confirmed {
-        date: LeaseDate,
-        /// The version of the list that has it.
-        version: DatumVersion,
-        /// The time since the confirmation.
-        age_ms: u32,
-    },
+    /// An isolated node has answered it, `held_for` ago. It applies under the same condition. `age` counts from the last request.
+    Held { ticket: LeaseDate, age: Duration, held_for: Duration },
+    /// An owner has confirmed it, in the list with this version. It applies if the lease has an earlier date.
+    Confirmed { date: LeaseDate, version: DatumVersion, age: Duration },
 }
 
 /// A write that a session has answered, and that the owner may lack.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StoredWrite {
-    pub service: DataInfoId,
     pub call: Arc<LeaseCall>,
     pub standing: Standing,
+}
+
+impl StoredWrite {
+    /// A request that the owner answers.
+    pub fn into_request(self, token: Token) -> ToData {
+        ToData::Lease { token, call: self.call, standing: self.standing }
+    }
 }
 
 /// What a call has done.
@@ -178,10 +166,8 @@ pub enum LeaseOutcome {
     Changed,
     /// It has written the lease as it was.
     Unchanged,
-    /// A heartbeat has found the lease.
-    Renewed { interval_ms: u32 },
-    /// The same, and the next heartbeat should be a full one.
-    DescriptionDue { interval_ms: u32 },
+    /// A heartbeat has restarted the timers. The owner may want a full one next.
+    Renewed { interval_ms: u32, wants_full: bool },
     /// It has ended the lease.
     Ended,
     /// The caller has no such lease.
@@ -195,9 +181,8 @@ pub enum LeaseOutcome {
 }
 
 impl LeaseOutcome {
-    /// Whether a heartbeat has only restarted the timers.
-    pub fn is_renewal(&self) -> bool {
-        matches!(self, Self::Renewed { .. } | Self::DescriptionDue { .. })
+    pub fn refused(kind: RefusalKind, reason: &str) -> Self {
+        Self::Refused(Box::new(Refusal::new(kind, reason.to_owned())))
     }
 }
 
@@ -209,13 +194,15 @@ pub struct LeaseResponse {
     pub date: LeaseDate,
     /// The version of the list.
     pub version: DatumVersion,
+    /// The call, if it was a held one.
+    pub held: Option<Arc<LeaseCall>>,
 }
 
 /// What a replica needs to continue a lease, besides its claim.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReplicatedLease {
     /// `None` if the lease was rebuilt from a list, and its client has sent nothing since.
-    pub caller: Option<LeaseCaller>,
+    pub caller: Option<Caller>,
     pub timers: LeaseTimers,
     pub is_healthy: bool,
     /// The earlier values that the heartbeats of a Nacos instance may still describe.

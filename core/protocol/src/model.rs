@@ -2,6 +2,7 @@
 #![warn(missing_docs)]
 
 pub mod boxes;
+pub mod caller;
 pub mod clients;
 pub mod closing;
 pub mod disk;

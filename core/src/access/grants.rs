@@ -13,9 +13,9 @@ use rollcall_protocol::model::names::{DataInfoId, OwnerTag, RegisterId, Uuid};
 use rollcall_protocol::nacos::InstanceFilter;
 
 use super::guard::{Grant, Guard};
-use super::identity::{Caller, Principal};
 use super::list_times::ListTimes;
 use crate::limits;
+use rollcall_protocol::model::caller::{Caller, Principal};
 
 /// The encoding in which a subscriber receives lists.
 #[derive(Clone, Debug, PartialEq, Eq)]

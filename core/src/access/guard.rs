@@ -14,9 +14,9 @@ use rollcall_protocol::model::names::{
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use rollcall_protocol::sofa::Credentials;
 
-use super::identity::{Caller, Principal};
 use super::throttle::{Attempt, GuessTarget, SecretKind};
 use crate::limits;
+use rollcall_protocol::model::caller::{Caller, Principal};
 
 /// The groups under which nodes store their own records among the configuration values.
 const INTERNAL_GROUPS: [&str; 10] = [
@@ -320,6 +320,10 @@ impl Guard {
     fn allows_caller(&self, caller: &Caller, permission: Permission, service: &DataInfoId) -> bool {
         self.allows(caller.principal.as_ref(), permission, service)
             || caller.login.is_some() && self.allows(caller.login.as_deref(), permission, service)
+    }
+
+    pub(crate) fn may_publish(&self, caller: &Caller, service: &DataInfoId) -> bool {
+        self.allows_caller(caller, Permission::Publish, service)
     }
 
     /// Whether the owner of a stored registration may publish a service.

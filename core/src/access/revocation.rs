@@ -7,7 +7,7 @@ use rollcall_meta_core::auth::Permission;
 use rollcall_protocol::model::names::{ConnectId, DataInfoId, RegisterId};
 
 use super::guard::Guard;
-use super::identity::Principal;
+use rollcall_protocol::model::caller::Principal;
 
 /// The keys before and after a change.
 #[derive(Clone, Debug)]

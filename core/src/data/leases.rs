@@ -5,7 +5,7 @@
 //! others, and become leases again with their next request.
 
 mod bans;
-mod clients;
+mod calls;
 mod dates;
 mod descriptions;
 mod expiry;
@@ -18,24 +18,22 @@ use std::sync::Arc;
 
 use rollcall_cluster::admission::connections::Admission;
 use rollcall_cluster::lease::LeaseDate;
-use rollcall_protocol::machine::{Instant, Now};
-use rollcall_protocol::model::names::{DataInfoId, NodeId};
-use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::machine::Now;
 
+use super::Data;
 use super::topology::Standalone;
-use super::{Data, ShardWriter};
 use crate::leases::KnownDate;
-use bans::RevokedCertificates;
 
-pub(super) use table::LeaseTable;
+pub(super) use calls::Write;
+pub(super) use table::{LeaseTable, key_of};
 pub(super) use takeover::{Inheritance, Succession};
-pub(super) use writer::{LeaseWriter, Write};
+pub(super) use writer::LeaseWriter;
 
 impl Data {
     /// Counts the clients of the leases that this shard serves toward the limits of their addresses.
     #[must_use]
     pub fn with_admission(mut self, admission: Arc<Admission>) -> Self {
-        self.state.leases.clients.admission = Some(admission);
+        self.state.leases.admission = Some(admission);
         self
     }
 
@@ -52,44 +50,17 @@ impl Data {
         self.state.leases.dates.known(slot_start)
     }
 
-    /// Records that renewals have waited until now.
-    pub(crate) fn on_renewals_delayed(&mut self, now: Instant) {
-        self.state.leases.conditions.obstacles.record(now);
-    }
-
-    /// Records that this core has stalled, so that its timers must start again.
-    pub(crate) fn on_stall(&mut self, now: Instant) {
-        self.state.leases.conditions.on_stall(now);
-    }
-
-    /// Sets the nodes that this isolated node cannot reach.
-    pub(crate) fn set_unreachable(&mut self, now: Instant, nodes: &[NodeId]) {
-        self.state.leases.conditions.set_unreachable(now, nodes);
-    }
-
-    /// Sets whether renewals may go to nodes that this one cannot reach.
-    pub(crate) fn set_cut_off(&mut self, now: Instant, is_cut_off: bool) {
-        self.state.leases.conditions.set_cut_off(now, is_cut_off);
+    pub(crate) fn renewal_conditions(&mut self) -> &mut expiry::RenewalConditions {
+        &mut self.state.leases.conditions
     }
 
     /// Ends the leases that were registered with a certificate whose name is revoked.
-    pub fn end_leases_of_certificates(
-        &mut self,
-        now: Now,
-        is_revoked: impl Fn(&str) -> bool + Send + 'static,
-    ) {
+    pub fn end_leases_of_certificates(&mut self, now: Now, is_revoked: bans::IsRevoked) {
         let state = &mut self.state;
-        state.leases.bans.certificates =
-            Some(RevokedCertificates { has_name: Box::new(is_revoked), at_ms: now.wall_ms });
         match self.cluster.as_deref_mut() {
-            Some(cluster) => ShardWriter::new(state, cluster).leases().end_banned(now),
-            None => ShardWriter::new(state, &mut Standalone).leases().end_banned(now),
+            Some(topology) => LeaseWriter { now, state, topology }.revoke_certificates(is_revoked),
+            None => LeaseWriter { now, state, topology: &mut Standalone }
+                .revoke_certificates(is_revoked),
         }
-    }
-
-    /// The claims of the leases that this shard serves as their owner, in the order of their services.
-    pub fn served_leases(&self) -> impl Iterator<Item = (&DataInfoId, &Arc<Publisher>)> {
-        let datums = self.state.datums.iter().filter(|(service, _)| self.is_complete(service));
-        datums.flat_map(|(service, datum)| datum.lease_claims().map(move |claim| (service, claim)))
     }
 }

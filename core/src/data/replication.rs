@@ -156,7 +156,7 @@ impl<'a> Replicator<'a> {
         let held = self.state.protection.started.iter().map(|it| self.cluster.table.slot_of(it));
         self.cluster.unsent_deadlines.extend(held);
         protection::end_holds(&mut self.writer(), now);
-        self.writer().leases().on_timeout(now);
+        self.writer().leases(now).on_timeout();
         self.announce_lease_dates(now, out);
         self.writer().restart().renew_uncertain(now);
         VersionKeeper::new(self.state, self.cluster).retain_watched_empty_lists(now.monotonic);
@@ -399,9 +399,9 @@ impl<'a> Replicator<'a> {
             state.leases.dates.announce_all();
             let conditions = &mut state.leases.conditions;
             if previous.sessions().is_empty() {
-                conditions.on_outage_ended(now.monotonic, state.retention.return_grace());
+                conditions.outage_end = Some((now.monotonic, state.retention.return_grace()));
             } else if previous.sessions().iter().any(|it| !cluster.table.sessions().contains(it)) {
-                conditions.on_renewals_lost(now.monotonic);
+                conditions.lost_at = Some(now.monotonic);
             }
         }
         self.apply_table(now, Some(&previous), out);

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use rollcall_cluster::exchange::{DatumChange, Removal, ToData, ToSession, Token};
 use rollcall_cluster::lease::{
-    LeaseAction, LeaseCall, LeaseCaller, LeaseDate, LeaseTerms, LeaseTimers, Standing,
+    LeaseAction, LeaseCall, LeaseDate, LeaseTerms, LeaseTimers, Standing,
 };
 use rollcall_protocol::machine::{Instant, Machine, Now};
+use rollcall_protocol::model::caller::{Caller, Protocol};
 use rollcall_protocol::model::lifetime::Registered;
 use rollcall_protocol::model::names::{
     ConnectId, CoreId, DataInfoId, NodeCore, NodeId, RegisterId,
@@ -167,12 +168,12 @@ fn put_lease(ttl: Duration) -> ToData {
     let call = Arc::new(LeaseCall {
         id: RegisterId::new("p"),
         unscoped_id: None,
-        caller: LeaseCaller::default(),
-        peer: SocketAddr::from(([10, 0, 0, 1], 4000)),
+        service: id("s"),
+        caller: Caller::anonymous(SocketAddr::from(([10, 0, 0, 1], 4000)), Protocol::V1),
         action: LeaseAction::Put(terms),
     });
     let standing = Standing::Waiting { ticket: LeaseDate(u64::MAX) };
-    ToData::Lease { data_info_id: id("s"), token: Token(1), call, standing }
+    ToData::Lease { token: Token(1), call, standing }
 }
 
 fn closed(version: i64, slot: u32) -> Removal {

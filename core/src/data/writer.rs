@@ -39,8 +39,8 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         InterestHandler::new(self.reborrow())
     }
 
-    pub(super) fn leases(&mut self) -> LeaseWriter<'_, T> {
-        LeaseWriter(self.reborrow())
+    pub(super) fn leases(&mut self, now: Now) -> LeaseWriter<'_, T> {
+        LeaseWriter { now, state: self.state, topology: self.topology }
     }
 
     pub(super) fn restart(&mut self) -> RestartHandler<'_, T> {
@@ -57,12 +57,12 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             }
             Event::Expel(clients) => {
                 self.restart().expel(now, &clients);
-                self.leases().expel(now, &clients);
+                self.leases(now).expel(&clients);
             }
-            Event::BlockLeases(clients) => self.leases().block(clients),
+            Event::BlockLeases(clients) => self.state.leases.bans.clients = clients,
             Event::Revoke(change) => {
                 retention::revocation::revoke(self, now, &change, &|_| true);
-                self.leases().revoke(now, &change);
+                self.leases(now).revoke_keys(change);
             }
             Event::RevokeMissed(change, at_ms) => {
                 retention::revocation::revoke_missed(self, now, &change, at_ms)
@@ -110,9 +110,12 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 let done = ToSession::BatchDone { data_info_id, token, verdict };
                 return self.topology.send(slot, session, done, out);
             }
-            ToData::Lease { data_info_id, token, call, standing } => {
-                let write = Write { session, service: &data_info_id, call: &call, standing };
-                return self.leases().on_call(now, token, write, out);
+            ToData::Lease { token, call, standing } => {
+                return self.leases(now).on_call(
+                    token,
+                    Write { session, call: &call, standing },
+                    out,
+                );
             }
             // The check of a listed instance costs no replication and no journal record.
             ToData::Put { data_info_id, publisher, token }
@@ -464,7 +467,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         self.restart().release_withheld(now);
         expiry::expire_awaited(self, now, out);
         protection::end_holds(self, now);
-        self.leases().on_timeout(now);
+        self.leases(now).on_timeout();
         self.restart().renew_uncertain(now);
         self.flush(now, out);
     }

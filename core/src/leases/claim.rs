@@ -8,9 +8,10 @@ use rollcall_protocol::model::boxes::Boxes;
 use rollcall_protocol::model::lifetime::{HeartbeatDigest, Lifetime, Registered};
 use rollcall_protocol::model::names::{Name, RegisterId};
 use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher, Publishers};
+use rollcall_protocol::nacos::timers::HeartbeatTimer;
 use rollcall_protocol::nacos::{Instance, placeholder};
 
-use super::request::{instance_timers, provider_timers};
+use super::request::{instance_terms, instance_timers, provider_timers};
 use crate::limits;
 
 /// Identifies a lease within its service: the registration id without the Nacos cluster, so that changing that is one write.
@@ -70,7 +71,7 @@ pub(crate) fn claim_for(
     let registered_ms = renewed.map_or(origin.sent_ms, |it| it.registered.wall_ms());
     // Each request may come from another port.
     let address = previous.map(|it| it.address.into());
-    let address = address.filter(|it: &std::net::SocketAddr| it.ip() == call.peer.ip());
+    let address = address.filter(|it: &std::net::SocketAddr| it.ip() == call.caller.peer.ip());
     Publisher {
         register_id: call.id.clone(),
         holder: Holder::LEASE,
@@ -78,7 +79,7 @@ pub(crate) fn claim_for(
             stamp: origin.date.0,
             ..Precedence::unversioned_at(origin.sent_ms)
         },
-        address: address.unwrap_or(call.peer).into(),
+        address: address.unwrap_or(call.caller.peer).into(),
         registered: Registered::new(registered_ms, lifetime_of(terms.timers)),
         boxes: terms.boxes.clone(),
         zone: Name::clone(previous.map_or(&terms.zone, |it| &it.zone)),
@@ -95,7 +96,7 @@ fn lifetime_of(timers: LeaseTimers) -> Lifetime {
 
 /// The terms of a lease of which only the claim is left.
 pub(crate) fn terms_of(claim: &Publisher) -> LeaseTerms {
-    let instance = address_in(&claim.register_id).and_then(|_| instance_of(claim));
+    let instance = address_in(&claim.register_id).and_then(|_| instance_in(&claim.boxes));
     let ttl = claim.registered.lifetime().lease_left().unwrap_or(Duration::ZERO);
     LeaseTerms {
         boxes: claim.boxes.clone(),
@@ -107,12 +108,8 @@ pub(crate) fn terms_of(claim: &Publisher) -> LeaseTerms {
 
 /// The claim of a Nacos instance with another health.
 pub(crate) fn with_health(claim: &Publisher, healthy: bool) -> Publisher {
-    match instance_of(claim) {
-        Some(instance) => {
-            claim.with_boxes(Boxes::from_text(&Instance { healthy, ..instance }.to_string()))
-        }
-        None => claim.clone(),
-    }
+    let text = instance_in(&claim.boxes).map(|it| Instance { healthy, ..it }.to_string());
+    claim.with_boxes(text.map_or_else(|| claim.boxes.clone(), |it| Boxes::from_text(&it)))
 }
 
 /// The lease that an id names in a list, in any cluster. It may have been restored from a journal, which does not record what
@@ -123,7 +120,7 @@ pub(crate) fn find_claim<'a>(list: &'a Publishers, id: &RegisterId) -> Option<&'
         claim.holder == Holder::LEASE
             || claim.awaits_client()
                 && !matches!(claim.registered.lifetime(), Lifetime::SlowClient(_))
-                && (!key.is_instance() || instance_of(claim).is_some_and(|it| it.ephemeral))
+                && (!key.is_instance() || instance_in(&claim.boxes).is_some_and(|it| it.ephemeral))
     };
     list.find(id).filter(is_lease).or_else(|| {
         let others = key.is_instance().then(|| list.iter())?;
@@ -139,7 +136,7 @@ pub(crate) fn digest_of(boxes: &Boxes) -> Option<HeartbeatDigest> {
 
 /// The terms of a full heartbeat, with what only the claim knows. That of a script often omits the metadata, or also the weight.
 pub(crate) fn redescribed(claim: &Publisher, described: &LeaseTerms) -> Option<LeaseTerms> {
-    let (listed, mut instance) = (instance_of(claim)?, instance_in(&described.boxes)?);
+    let (listed, mut instance) = (instance_in(&claim.boxes)?, instance_in(&described.boxes)?);
     instance.enabled = listed.enabled;
     if instance.metadata.is_empty() {
         if instance.weight == 1.0 {
@@ -147,15 +144,15 @@ pub(crate) fn redescribed(claim: &Publisher, described: &LeaseTerms) -> Option<L
         }
         instance.metadata = listed.metadata;
     }
-    Some(LeaseTerms {
-        boxes: Boxes::from_text(&instance.to_string()),
-        timers: instance_timers(&instance),
-        ..described.clone()
-    })
+    Some(LeaseTerms { zone: Name::clone(&described.zone), ..instance_terms(&instance) })
 }
 
-fn instance_of(claim: &Publisher) -> Option<Instance> {
-    instance_in(&claim.boxes)
+/// The terms of a Nacos instance with other heartbeat timers.
+pub(crate) fn retimed(claim: &Publisher, timers_ms: [Option<u32>; 3]) -> Option<LeaseTerms> {
+    let mut instance = Instance { healthy: true, ..instance_in(&claim.boxes)? };
+    let timers = HeartbeatTimer::ALL.into_iter().zip(timers_ms);
+    instance.metadata.extend(timers.filter_map(|(it, ms)| Some((it.key(), ms?.to_string()))));
+    Some(instance_terms(&instance))
 }
 
 fn instance_in(boxes: &Boxes) -> Option<Instance> {

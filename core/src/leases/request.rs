@@ -36,7 +36,7 @@ fn milliseconds(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
-fn instance_terms(instance: &Instance) -> LeaseTerms {
+pub(super) fn instance_terms(instance: &Instance) -> LeaseTerms {
     LeaseTerms {
         boxes: Boxes::from_text(&instance.to_string()),
         zone: Name::default(),
@@ -83,6 +83,13 @@ impl LeaseRequest {
         Self::for_instance(service, instance, LeaseAction::Heartbeat(terms))
     }
 
+    /// Gives a Nacos instance the heartbeat timers that the metadata of `update` sets.
+    pub fn retime_instance(service: DataInfoId, update: &Instance) -> Self {
+        let of = |it: HeartbeatTimer| update.metadata.get(it.key()).map(|_| it.of(update));
+        let timers_ms = HeartbeatTimer::ALL.map(|it| of(it).map(milliseconds));
+        Self::for_instance(service, update, LeaseAction::Retime(timers_ms))
+    }
+
     /// Deregisters the Nacos instance with this address, in whichever cluster.
     pub fn end_instance(service: DataInfoId, instance: &Instance) -> Self {
         Self::for_instance(service, instance, LeaseAction::End)
@@ -105,7 +112,7 @@ impl LeaseRequest {
             terms.zone = zone_of(&id);
         }
         let unscoped_id = caller.principal.is_some().then_some(unscoped_id);
-        Ok(LeaseCall { id, unscoped_id, caller: caller.into(), peer: caller.peer, action })
+        Ok(LeaseCall { service: self.service, id, unscoped_id, caller: caller.clone(), action })
     }
 
     fn for_provider(service: DataInfoId, provider: &str, action: LeaseAction) -> Self {
@@ -122,26 +129,17 @@ impl LeaseRequest {
     }
 }
 
-/// The result of a request that was not refused.
+/// The result of a request that was not refused. `interval_ms` is how often the client should renew.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseReply {
     /// The request's text is published.
-    Registered {
-        /// How often the client should renew.
-        interval_ms: u32,
-    },
+    Registered { interval_ms: u32 },
     /// The lease existed, and its timers were restarted.
-    Renewed {
-        /// How often the client should renew.
-        interval_ms: u32,
-    },
+    Renewed { interval_ms: u32 },
     /// The lease was ended.
     Ended,
     /// The caller has no such lease.
     Unknown,
     /// It is open whether the lease exists. The next heartbeat should describe the instance, so that it can register it.
-    FullHeartbeatDue {
-        /// How often the client should renew.
-        interval_ms: u32,
-    },
+    FullHeartbeatDue { interval_ms: u32 },
 }

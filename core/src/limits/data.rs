@@ -77,3 +77,11 @@ pub const RETURNING_SCAN_PAUSE_PER_PUBLISHER: Duration = Duration::from_micros(5
 
 /// The number of registrations whose memory is loaded together, so that their cache misses overlap.
 pub const PREFETCH_BATCH: usize = 16;
+
+/// A registration replaces one that seems newer, and whose node is lost only afterwards, if it is at most this old. Covers a
+/// failover and the difference of the clocks.
+pub const REPLACEMENT_AGE_MS_MAX: u64 = 4_000;
+/// A deregistration also applies to a node that is declared down within this time, or that is silent until then.
+pub const DEREGISTERED_CLAIM_TIME: Duration = Duration::from_secs(10);
+/// Maximum number of registrations per core that are remembered for that. A further one gets its grace period.
+pub const DEREGISTERED_CLAIMS_MAX: usize = 16 << 10;

@@ -27,19 +27,8 @@ pub const LEASE_HELD_BYTES_MAX: usize = 32 << 20;
 pub const LEASE_BYTES: usize = 400;
 /// Maximum number of lease deadlines that a core handles in one turn.
 pub const LEASES_DUE_PER_TURN: usize = 256;
-/// Maximum number of tombstones of leases per core. The oldest is forgotten, which raises the floor of its slot.
+/// Maximum number of tombstones of leases per core. The older half is forgotten, which raises the floors of their slots.
 pub const LEASE_TOMBSTONES_MAX: usize = 16 << 10;
 /// How long a node that is cut off answers an unchanged registration of a known instance with 503, like a heartbeat. Afterwards an
 /// application that reaches no other node can restart.
 pub const LEASE_SEND_ON_TIME: Duration = Duration::from_secs(20);
-/// Maximum number of polls per core that await the core which pushes to their address by UDP. A
-/// further poll is refused.
-pub const NACOS_POLLS_FORWARDED_MAX: usize = 64 << 10;
-
-/// A registration replaces one that seems newer, and whose node is lost only afterwards, if it is at most this old. Covers a
-/// failover and the difference of the clocks.
-pub const REPLACEMENT_AGE_MS_MAX: u64 = 4_000;
-/// A deregistration also applies to a node that is declared down within this time, or that is silent until then.
-pub const DEREGISTERED_CLAIM_TIME: Duration = Duration::from_secs(10);
-/// Maximum number of registrations per core that are remembered for that. A further one gets its grace period.
-pub const DEREGISTERED_CLAIMS_MAX: usize = 16 << 10;

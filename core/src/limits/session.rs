@@ -184,3 +184,6 @@ pub const CREDITS_PER_CORE: u32 = 4096;
 /// A registration takes one extra credit per this many bytes of strings. Unanswered registrations
 /// then total at most 64 MiB, plus the last one.
 pub const CREDIT_BYTES: usize = 16 << 10;
+/// Maximum number of polls per core that await the core which pushes to their address by UDP. A
+/// further poll is refused.
+pub const NACOS_POLLS_FORWARDED_MAX: usize = 64 << 10;

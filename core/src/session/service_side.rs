@@ -297,7 +297,6 @@ impl ServiceHandler<'_> {
             interests: &mut side.interests,
             registration_actions: &mut side.registration_actions,
             interest_actions: &mut side.interest_actions,
-            outbox: &mut side.leases.outbox,
             is_cut_off: self.context.is_cut_off,
         };
         handler.handle_timeout();
@@ -396,6 +395,7 @@ impl ServiceHandler<'_> {
             registrations: &self.side.registrations,
             interests: &self.side.interests,
             outbox: &self.side.leases.outbox,
+            degraded: &self.side.degraded,
             out: self.out,
         })
     }
@@ -449,13 +449,7 @@ impl ServiceHandler<'_> {
         let changes =
             side.degraded.update_slots(identity, &mut side.registrations, &side.interests);
         if !changes.degraded.is_empty() {
-            let confirmed = side.leases.outbox.confirmed();
-            for ((service, call), version) in confirmed {
-                if changes.degraded.contains(&identity.slot(service)) {
-                    side.degraded.on_lease_confirmed(self.now, service, call, version);
-                }
-            }
-            self.interrupt_lease_writes();
+            self.isolate_leases(&changes.degraded);
         }
         changes.healed
     }

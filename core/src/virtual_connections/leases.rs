@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use rollcall_cluster::lease::{LeaseAction, LeaseCall, LeaseOutcome};
+use rollcall_cluster::lease::{LeaseAction, LeaseOutcome};
 use rollcall_meta_core::auth::Permission;
-use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::requests::Pending;
@@ -18,47 +17,36 @@ use crate::session::core_message::{Barrier, BarrierKind};
 /// A call that awaits the result of its latest attempt.
 pub(super) struct PendingLease<C> {
     call: C,
-    service: DataInfoId,
     attempt: LeaseAttempt,
 }
 
 impl<H: TableHost> VirtualConnections<H> {
     /// Authorizes a request, and has the owner of its service carry it out.
     pub fn lease(&mut self, caller: &Caller, request: LeaseRequest, call: H::Call) {
-        let service = request.service().clone();
-        let lease_call = match self.admit_lease(caller, request) {
-            Ok(lease_call) => Arc::new(lease_call),
-            Err(refusal) => return self.respond(call, Err(refusal)),
-        };
-        // During a stall, the client may have given up and made later changes at another node.
-        let read_ms = self.condition.date_request(self.now, self.cluster.is_cluster);
-        let attempt =
-            LeaseAttempt { call: lease_call, read_ms: read_ms.unsigned_abs(), ticket: None };
-        self.submit_lease(PendingLease { call, service, attempt });
+        match self.admit_lease(caller, request) {
+            Ok(attempt) => self.submit_lease(PendingLease { call, attempt }),
+            Err(refusal) => self.respond(call, Err(refusal)),
+        }
     }
 
-    fn admit_lease(
-        &mut self,
-        caller: &Caller,
-        request: LeaseRequest,
-    ) -> Result<LeaseCall, Refusal> {
-        let grant = self.options.guard.authorize(caller, Permission::Publish, request.service())?;
+    fn admit_lease(&mut self, by: &Caller, request: LeaseRequest) -> Result<LeaseAttempt, Refusal> {
+        let grant = self.options.guard.authorize(by, Permission::Publish, request.service())?;
         let call = request.into_call(&grant, |id| self.zone_of(id))?;
         let bytes_max = limits::PUBLISHER_BYTES_MAX;
         if call.action.terms().is_some_and(|terms| terms.boxes.bytes().len() > bytes_max) {
             return Err(RefusalReason::PublisherTooLarge { bytes_max }.into());
         }
         if self.lease_calls >= limits::LEASE_CALLS_MAX {
-            return Err(Refusal::new(
-                RefusalKind::Busy,
-                "too many requests are in progress; retry",
-            ));
+            let reason = "too many requests are in progress; retry";
+            return Err(Refusal::new(RefusalKind::Busy, reason));
         }
-        Ok(call)
+        // During a stall, the client may have given up and made later changes at another node.
+        let read_ms = self.condition.date_request(self.now, self.cluster.is_cluster).unsigned_abs();
+        Ok(LeaseAttempt { call: Arc::new(call), read_ms, ticket: None })
     }
 
     fn submit_lease(&mut self, lease: PendingLease<H::Call>) {
-        let (number, service) = (self.next_number(), lease.service.clone());
+        let (number, service) = (self.next_number(), lease.attempt.call.service.clone());
         let kind = BarrierKind::Lease(Box::new(lease.attempt.clone()));
         self.barriers.push(Barrier { number, service, kind });
         self.pending.insert(number, Pending::Lease(Box::new(lease)));
@@ -98,19 +86,18 @@ impl<H: TableHost> VirtualConnections<H> {
             self.refuse_if_cut_off()?;
         }
         let is_provider = timers.is_some_and(|timers| timers.unhealthy_after.is_none());
-        match outcome {
-            LeaseOutcome::Renewed { interval_ms } => Ok(LeaseReply::Renewed { interval_ms }),
-            LeaseOutcome::DescriptionDue { interval_ms } => {
-                Ok(LeaseReply::FullHeartbeatDue { interval_ms })
-            }
-            LeaseOutcome::Unchanged if is_provider => Ok(LeaseReply::Renewed { interval_ms }),
+        let is_renewal = match outcome {
+            LeaseOutcome::Unchanged => is_provider || self.condition.sends_on(self.now.monotonic),
             // The other nodes would miss the change, and a Nacos client does not repeat one that has succeeded.
-            LeaseOutcome::Changed if self.condition.is_cut_off => {
-                Ok(LeaseReply::Renewed { interval_ms })
-            }
-            LeaseOutcome::Unchanged if self.condition.sends_on(self.now.monotonic) => {
-                Ok(LeaseReply::Renewed { interval_ms })
-            }
+            LeaseOutcome::Changed => self.condition.is_cut_off,
+            _ => false,
+        };
+        match outcome {
+            _ if is_renewal => Ok(LeaseReply::Renewed { interval_ms }),
+            LeaseOutcome::Renewed { interval_ms, wants_full } => Ok(match wants_full {
+                true => LeaseReply::FullHeartbeatDue { interval_ms },
+                false => LeaseReply::Renewed { interval_ms },
+            }),
             LeaseOutcome::Added | LeaseOutcome::Changed | LeaseOutcome::Unchanged => {
                 Ok(LeaseReply::Registered { interval_ms })
             }

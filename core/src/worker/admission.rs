@@ -111,7 +111,7 @@ impl<R> AdmissionDriver<R> {
             && sample.silences.iter().any(|link| link.silent_for >= limits::LEASE_LINK_SILENCE_MAX);
         if load.delays_heartbeats || is_failover_delayed {
             let now = host.engine().now().monotonic;
-            host.engine_mut().data_mut().on_renewals_delayed(now);
+            host.engine_mut().data_mut().renewal_conditions().obstacles.record(now);
         }
         if load.is_any() {
             host.report(CoreReport::Load(load));

@@ -7,7 +7,7 @@ use std::collections::btree_map::Entry;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use crate::limits;
 use rollcall_protocol::support::address_key::AddressKey;
@@ -41,6 +41,7 @@ pub struct Admission {
     /// Counts of the addresses and applications that have a limit. At most three entries per
     /// connection.
     counted: Mutex<BTreeMap<LimitKey, usize>>,
+    shared: Mutex<BTreeMap<u64, Weak<SharedPermit>>>,
 }
 
 /// A group of connections that share a limit.
@@ -102,6 +103,7 @@ impl Admission {
             connections: AtomicUsize::new(0),
             sockets: AtomicUsize::new(0),
             counted: Mutex::default(),
+            shared: Mutex::default(),
         })
     }
 
@@ -354,12 +356,62 @@ impl ConnectionlessPermit {
     }
 }
 
+/// Counts a connectionless client once, however many cores hold the permit.
+#[derive(Debug)]
+pub struct SharedPermit {
+    admission: Arc<Admission>,
+    client: u64,
+    _permit: ConnectionlessPermit,
+}
+
+impl SharedPermit {
+    /// Counts the client with this id, unless it is counted already.
+    pub fn acquire(
+        admission: &Arc<Admission>,
+        client: u64,
+        address: IpAddr,
+    ) -> Result<Arc<Self>, AdmissionError> {
+        let mut shared = admission.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(permit) = shared.get(&client).and_then(Weak::upgrade) {
+            return Ok(permit);
+        }
+        let _permit = ConnectionlessPermit::acquire(admission, Some(address), false)?;
+        let permit = Arc::new(Self { admission: Arc::clone(admission), client, _permit });
+        shared.insert(client, Arc::downgrade(&permit));
+        Ok(permit)
+    }
+}
+
+impl Drop for SharedPermit {
+    fn drop(&mut self) {
+        let mut shared = self.admission.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        // Another core may have counted the client again.
+        if shared.get(&self.client).is_some_and(|it| it.strong_count() == 0) {
+            shared.remove(&self.client);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn address(last: u8) -> IpAddr {
         IpAddr::from([10, 0, 0, last])
+    }
+
+    #[test]
+    fn a_client_that_several_cores_serve_counts_once_until_the_last_has_ended() {
+        let admission = Admission::new(ConnectionLimits { per_address: 1, ..Default::default() });
+        let acquire = |client| SharedPermit::acquire(&admission, client, address(1));
+        let [first, second] = [7, 7].map(|client| acquire(client).expect("one client"));
+
+        drop(first);
+        assert!(acquire(8).is_err());
+        drop(second);
+
+        assert!(acquire(8).is_ok());
+        assert!(admission.shared.lock().expect("a lock").is_empty());
     }
 
     #[test]

@@ -35,7 +35,7 @@ impl PeerMessage {
                     && resync
                         .leases
                         .iter()
-                        .all(|it| is_in_slot(&it.service) && call_fits(&it.service, &it.call))
+                        .all(|it| is_in_slot(&it.call.service) && call_fits(&it.call))
             }
             PeerPayload::RecoveryResponse(lists, _) => are_lists_valid(lists),
             PeerPayload::ToReplica(
@@ -73,7 +73,7 @@ fn is_request_valid(message: &ToData) -> bool {
             let mut instances = batch.stored.iter().chain(&batch.reserved);
             instances.all(|it| it.holder == batch.holder && fits(data_info_id, it))
         }
-        ToData::Lease { data_info_id, call, .. } => call_fits(data_info_id, call),
+        ToData::Lease { call, .. } => call_fits(call),
         ToData::Interest { .. }
         | ToData::NoInterest { .. }
         | ToData::Version { .. }
@@ -92,11 +92,8 @@ fn is_claim_on(id: &DataInfoId, register_id: &RegisterId, publisher: &Publisher)
     publisher.register_id == *register_id && fits(id, publisher)
 }
 
-fn call_fits(id: &DataInfoId, call: &LeaseCall) -> bool {
-    call.action.terms().is_none_or(|terms| {
-        let names = id.len() + call.id.text_bytes() + terms.zone.len();
-        names + terms.boxes.bytes().len() + OVERHEAD_BYTES <= limits::JOURNAL_RECORD_BYTES_MAX
-    })
+fn call_fits(call: &LeaseCall) -> bool {
+    call.text_bytes() + OVERHEAD_BYTES <= limits::JOURNAL_RECORD_BYTES_MAX
 }
 
 /// A publisher's weight includes a fixed overhead that exceeds the fixed part of its journal record.

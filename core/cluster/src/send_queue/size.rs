@@ -70,6 +70,9 @@ impl Size {
             PeerPayload::RecoveryResponse(lists, _) => Self::of_lists(lists),
             PeerPayload::CopyResponse(list) => Self::of_lists(std::slice::from_ref(list)),
             PeerPayload::ToData(ToData::Lease { call, .. }) => Self::of_call(call),
+            PeerPayload::ToSession(ToSession::LeaseDone { response, .. }) => {
+                response.held.as_deref().map(Self::of_call).unwrap_or_default()
+            }
             PeerPayload::LeaseDates(dates) => Self::current(size_of_val(dates.as_slice())),
             _ => Self::default(),
         };
@@ -105,8 +108,7 @@ impl Size {
     }
 
     fn of_call(call: &LeaseCall) -> Self {
-        let value_bytes = call.action.terms().map_or(0, |terms| terms.boxes.bytes().len());
-        Self::current(PUBLISHER_BYTES + call.id.text_bytes() + value_bytes)
+        Self::current(PUBLISHER_BYTES + call.text_bytes())
     }
 
     fn of_removal(id: &RegisterId) -> Self {

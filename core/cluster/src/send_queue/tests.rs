@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use super::*;
 use crate::exchange::{Batch, DatumChange, ToData, ToSession, Token};
-use crate::lease::{LeaseAction, LeaseCall, LeaseCaller, LeaseDate, SlotDates, Standing};
+use crate::lease::{LeaseAction, LeaseCall, LeaseDate, SlotDates, Standing};
 use crate::replication::{
     Position, ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ToReplica,
 };
 use crate::resync::Resync;
 use crate::slots::{Epoch, Slot, TableVersion};
+use rollcall_protocol::model::caller::{Caller, Protocol};
 use rollcall_protocol::model::lifetime::Registered;
 use rollcall_protocol::model::names::{DataInfoId, Incarnation, RegisterId};
 use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
@@ -309,13 +310,12 @@ fn the_calls_about_a_lease_are_not_merged() {
     let call = Arc::new(LeaseCall {
         id: RegisterId::new("p"),
         unscoped_id: None,
-        caller: LeaseCaller::default(),
-        peer: SocketAddr::from(([10, 0, 0, 1], 12_200)),
+        service: service("s"),
+        caller: Caller::anonymous(SocketAddr::from(([10, 0, 0, 1], 12_200)), Protocol::V1),
         action: LeaseAction::End,
     });
     let calls = [1, 2].map(|number| {
         PeerPayload::ToData(ToData::Lease {
-            data_info_id: service("s"),
             token: Token(number),
             call: Arc::clone(&call),
             standing: Standing::Waiting { ticket: LeaseDate(number) },

@@ -3,60 +3,101 @@
 //! An owner applies a ban to the leases that it serves. It keeps the ban for the requests that were under way, and for the slots
 //! that were moving.
 
+use std::collections::VecDeque;
 use std::fmt;
 
 use rollcall_cluster::history::Cause;
-use rollcall_cluster::lease::LeaseCaller;
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::model::publisher::Publisher;
 
-use crate::access::KeyChange;
-use crate::leases::is_ended_by;
+use super::writer::LeaseWriter;
+use crate::access::{Caller, KeyChange};
+use crate::data::topology::Topology;
+use crate::limits;
 
-/// The latest ban of each kind.
-#[derive(Debug, Default)]
-pub(super) struct Bans {
-    pub(super) keys: Option<KeyChange>,
-    pub(super) certificates: Option<RevokedCertificates>,
+/// Whether the certificates with a common name are revoked.
+pub(super) type IsRevoked = Box<dyn Fn(&str) -> bool + Send>;
+
+/// A lease's service, its claim and its caller.
+type Holding<'a> = (&'a DataInfoId, &'a Publisher, Option<&'a Caller>);
+
+#[derive(Default)]
+pub(in crate::data) struct Bans {
+    /// The latest change.
+    keys: Option<KeyChange>,
+    /// Each covers the registrations up to its time. A later one may have a new certificate with the same name.
+    certificates: VecDeque<(u64, IsRevoked)>,
     /// The clients that are blacklisted or disabled.
-    pub(super) clients: ClientSelector,
-}
-
-/// The common names of revoked certificates. A later registration may have a new certificate with the same name.
-pub(super) struct RevokedCertificates {
-    pub(super) has_name: Box<dyn Fn(&str) -> bool + Send>,
-    pub(super) at_ms: u64,
+    pub(in crate::data) clients: ClientSelector,
 }
 
 impl Bans {
-    /// Why a lease may not exist.
-    pub(super) fn cause(
-        &self,
-        service: &DataInfoId,
-        claim: &Publisher,
-        caller: Option<&LeaseCaller>,
-    ) -> Option<Cause> {
-        let has_lost_key = self.keys.as_ref().is_some_and(|change| match caller {
-            Some(caller) => is_ended_by(change, caller, claim.address.into(), service),
-            None => change.ends_publisher(&claim.register_id, service),
-        });
-        let principal = caller.and_then(|caller| caller.principal.as_ref());
-        let certificate = principal.filter(|it| it.generation.is_none());
-        let is_revoked =
-            self.certificates.as_ref().zip(certificate).is_some_and(|(revoked, it)| {
-                claim.precedence.timestamp.cast_unsigned() <= revoked.at_ms
-                    && (revoked.has_name)(&it.name)
-            });
-        if has_lost_key || is_revoked {
+    /// Why a lease may not exist. Its session may have had a key earlier than this shard.
+    pub(super) fn cause(&self, (service, claim, caller): Holding<'_>) -> Option<Cause> {
+        let has_lost_key =
+            self.keys.as_ref().is_some_and(|it| it.ends_lease(caller, &claim.register_id, service));
+        let certificate =
+            caller.and_then(|it| it.principal.as_ref().filter(|it| it.is_certificate()));
+        let sent_ms = claim.precedence.timestamp.cast_unsigned();
+        let mut revocations = self.certificates.iter().filter(|(until_ms, _)| sent_ms <= *until_ms);
+        if has_lost_key || certificate.is_some_and(|it| revocations.any(|(_, has)| has(&it.name))) {
             return Some(Cause::Revoked);
         }
         self.clients.matches(claim.address.into(), &claim.app).then_some(Cause::Operator)
     }
+
+    /// The same for a lease that this shard has not served during any number of changes of the keys.
+    pub(super) fn missed_cause(&self, lease @ (service, _, caller): Holding<'_>) -> Option<Cause> {
+        let both = self.keys.as_ref().zip(caller);
+        let is_denied = both.is_some_and(|(keys, caller)| !keys.after.may_publish(caller, service));
+        is_denied.then_some(Cause::Revoked).or_else(|| self.cause(lease))
+    }
 }
 
-impl fmt::Debug for RevokedCertificates {
+impl<T: Topology> LeaseWriter<'_, T> {
+    /// Ends the leases of clients that an operator has dropped.
+    pub(in crate::data) fn expel(&mut self, clients: &ClientSelector) {
+        self.end_all(|_, (_, claim, _)| {
+            clients.matches(claim.address.into(), &claim.app).then_some(Cause::Operator)
+        });
+    }
+
+    pub(in crate::data) fn revoke_keys(&mut self, change: KeyChange) {
+        self.state.leases.bans.keys = Some(change);
+        self.end_all(Bans::cause);
+    }
+
+    pub(super) fn revoke_certificates(&mut self, is_revoked: IsRevoked) {
+        let certificates = &mut self.state.leases.bans.certificates;
+        // A registration that is under way gets the time of its arrival.
+        certificates.push_front((self.now.wall_ms + limits::LEASE_RETRY_AGE_MS_MAX, is_revoked));
+        certificates.truncate(limits::REVOCATIONS_REPEATED_MAX);
+        self.end_all(Bans::cause);
+    }
+
+    fn end_all(&mut self, cause_of: impl Fn(&Bans, Holding<'_>) -> Option<Cause>) {
+        let datums = self.state.datums.iter().take_while(|_| !self.state.leases.is_empty());
+        let served = datums.map(|(service, _)| service).filter(|it| self.topology.may_remove(it));
+        self.end_in(&Vec::from_iter(served.cloned()), cause_of);
+    }
+
+    pub(super) fn end_in(
+        &mut self,
+        services: &[DataInfoId],
+        cause_of: impl Fn(&Bans, Holding<'_>) -> Option<Cause>,
+    ) {
+        for found in self.leases_of(services) {
+            let lease = (&found.key.0, &*found.claim, self.state.leases.caller_of(&found.key));
+            if let Some(cause) = cause_of(&self.state.leases.bans, lease) {
+                self.end(&found, self.date_of(&found), cause);
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Bans {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RevokedCertificates").field("at_ms", &self.at_ms).finish_non_exhaustive()
+        f.debug_struct("Bans").finish_non_exhaustive()
     }
 }

@@ -2,15 +2,15 @@
 //!
 //! A slot is named by the first hash of its range, which a journal can store without knowing the slot table.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use rollcall_cluster::lease::{LeaseDate, SlotDates};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::memory;
-use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::support::budget::RemovalAllowance;
 
-use crate::leases::{KnownDate, LeaseKey};
+use super::table::TableKey;
+use crate::leases::KnownDate;
 use crate::limits;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,23 +20,17 @@ struct SlotState {
     ended: LeaseDate,
     /// The same for those that have no tombstone here.
     floor: LeaseDate,
-}
-
-#[derive(Debug)]
-struct Tombstone {
-    until: Instant,
-    slot_start: u64,
-    key: (DataInfoId, LeaseKey),
-    date: LeaseDate,
+    /// The floor once the older generation of tombstones is forgotten.
+    next_floor: LeaseDate,
 }
 
 /// The dates that no claim carries.
 #[derive(Debug, Default)]
 pub(in crate::data) struct LeaseDates {
     slots: BTreeMap<u64, SlotState>,
-    tombstones: BTreeMap<(DataInfoId, LeaseKey), LeaseDate>,
-    by_age: VecDeque<Tombstone>,
-    bytes: usize,
+    /// The current generation and the older one, each with its size in bytes.
+    tombstones: [(BTreeMap<TableKey, LeaseDate>, usize); 2],
+    forgets_at: Option<Instant>,
     pub(super) allowance: RemovalAllowance,
     /// The slots whose latest date some session nodes have not received.
     unannounced: BTreeSet<u64>,
@@ -79,13 +73,12 @@ impl LeaseDates {
     }
 
     /// The date of a lease that has no claim.
-    pub(super) fn of_unknown(&self, slot_start: u64, key: &(DataInfoId, LeaseKey)) -> LeaseDate {
-        let floor = self.slots.get(&slot_start).map(|it| it.floor);
-        floor.max(self.tombstones.get(key).copied()).unwrap_or_default()
+    pub(super) fn of_unknown(&self, slot_start: u64, key: &TableKey) -> LeaseDate {
+        self.slots.get(&slot_start).map(|it| it.floor).max(self.tombstone(key)).unwrap_or_default()
     }
 
-    pub(super) fn has_tombstone(&self, key: &(DataInfoId, LeaseKey)) -> bool {
-        self.tombstones.contains_key(key)
+    pub(super) fn tombstone(&self, key: &TableKey) -> Option<LeaseDate> {
+        self.tombstones.iter().filter_map(|(dates, _)| dates.get(key)).max().copied()
     }
 
     /// Leaves the tombstone of a lease.
@@ -93,39 +86,34 @@ impl LeaseDates {
         &mut self,
         now: Instant,
         slot_start: u64,
-        key: (DataInfoId, LeaseKey),
+        key: TableKey,
         date: LeaseDate,
     ) {
-        let slot = self.slots.entry(slot_start).or_default();
+        let (slot, (dates, bytes)) =
+            (self.slots.entry(slot_start).or_default(), &mut self.tombstones[0]);
         slot.ended = slot.ended.max(date);
-        self.tombstones.insert(key.clone(), date);
-        let tombstone = Tombstone { until: now + limits::TOMBSTONE_TTL, slot_start, key, date };
-        self.bytes += tombstone.bytes();
-        // Bounded by `LEASE_TOMBSTONES_MAX`, in `expire`.
-        self.by_age.push_back(tombstone);
+        *bytes += memory::REMOVAL_BYTES + key.0.len() + key.1.id().text_bytes();
+        dates.insert(key, date);
+        let is_full =
+            2 * dates.len() > limits::LEASE_TOMBSTONES_MAX || 4 * *bytes > self.allowance.bytes();
+        let usual = self.forgets_at.unwrap_or(now + limits::TOMBSTONE_TTL / 2);
+        self.forgets_at = Some(if is_full { now } else { usual });
         self.expire(now);
     }
 
-    /// Forgets the tombstones that are old or have no room.
-    pub(in crate::data) fn expire(&mut self, now: Instant) {
-        while let Some(oldest) = self.by_age.front()
-            && (oldest.until <= now
-                || self.by_age.len() > limits::LEASE_TOMBSTONES_MAX
-                || 2 * self.bytes > self.allowance.bytes())
-            && let Some(oldest) = self.by_age.pop_front()
-        {
-            self.bytes -= oldest.bytes();
-            if self.tombstones.get(&oldest.key) == Some(&oldest.date) {
-                self.tombstones.remove(&oldest.key);
-            }
-            if let Some(slot) = self.slots.get_mut(&oldest.slot_start) {
-                slot.floor = slot.floor.max(oldest.date.min(slot.ended));
+    /// Forgets the older generation of tombstones, if that is due.
+    pub(super) fn expire(&mut self, now: Instant) {
+        if self.forgets_at.is_some_and(|at| at <= now) {
+            self.tombstones[1] = std::mem::take(&mut self.tombstones[0]);
+            self.forgets_at = (self.bytes() > 0).then(|| now + limits::TOMBSTONE_TTL / 2);
+            for slot in self.slots.values_mut() {
+                slot.floor = slot.floor.max(std::mem::replace(&mut slot.next_floor, slot.ended));
             }
         }
     }
 
     pub(in crate::data) fn bytes(&self) -> usize {
-        self.bytes
+        self.tombstones.iter().map(|(_, bytes)| bytes).sum()
     }
 
     /// Has the latest date of a slot announced, if it has one.
@@ -150,13 +138,6 @@ impl LeaseDates {
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let announcement = (!self.unannounced.is_empty()).then_some(self.announces_at);
-        announcement.into_iter().chain(self.by_age.front().map(|it| it.until)).min()
-    }
-}
-
-impl Tombstone {
-    fn bytes(&self) -> usize {
-        let (service, key) = &self.key;
-        memory::REMOVAL_BYTES + service.len() + key.id().text_bytes()
+        announcement.into_iter().chain(self.forgets_at).min()
     }
 }

@@ -3,10 +3,12 @@
 //! A full heartbeat describes what the SDK has last registered. If the instance has had that value, a script has changed it since,
 //! and that stays. Otherwise the registration was lost, at an isolated node or with the end of a journal.
 
+use rollcall_cluster::lease::LeaseTerms;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::lifetime::{HeartbeatDigest, Lifetime, Registered};
 use rollcall_protocol::model::publisher::Publisher;
 
+use crate::leases::digest_of;
 use crate::limits;
 
 /// What the heartbeats of an instance may describe besides its value.
@@ -26,9 +28,9 @@ impl Descriptions {
         Self { earlier, ..Self::default() }
     }
 
-    /// For a lease of which only a claim with this lifetime is left.
-    pub(super) fn of(lifetime: Lifetime) -> Self {
-        Self::after(match lifetime {
+    /// For a lease of which only the claim is left.
+    pub(super) fn of(claim: &Publisher) -> Self {
+        Self::after(match claim.registered.lifetime() {
             Lifetime::Default => Vec::new(),
             Lifetime::Edited(digest) => vec![digest],
             // A lifetime with a time has no room for a digest.
@@ -36,13 +38,13 @@ impl Descriptions {
         })
     }
 
-    /// Puts the oldest value into a claim, for [`Self::of`].
-    pub(super) fn store(&self, claim: &mut Publisher) {
-        if let Some(&oldest) = self.earlier.first()
-            && matches!(claim.registered.lifetime(), Lifetime::Default | Lifetime::Edited(_))
-        {
-            claim.registered =
-                Registered::new(claim.registered.wall_ms(), Lifetime::Edited(oldest));
+    /// Adds the oldest value to what a claim stores, for [`Self::of`].
+    pub(super) fn stored_in(&self, registered: Registered) -> Registered {
+        match (self.earlier.first(), registered.lifetime()) {
+            (Some(&oldest), Lifetime::Default | Lifetime::Edited(_)) => {
+                Registered::new(registered.wall_ms(), Lifetime::Edited(oldest))
+            }
+            _ => registered,
         }
     }
 
@@ -73,8 +75,13 @@ impl Descriptions {
         (self.earlier, self.is_from_sdk) = (Vec::new(), true);
     }
 
-    /// Takes any other full heartbeat. Returns whether it describes a lost registration.
-    pub(super) fn on_differing(&mut self, described: HeartbeatDigest) -> bool {
+    /// Takes a full heartbeat. Returns whether it describes a lost registration.
+    pub(super) fn shows_loss(&mut self, claim: &Publisher, terms: &LeaseTerms) -> bool {
+        let described = (terms.boxes != claim.boxes).then(|| digest_of(&terms.boxes)).flatten();
+        let Some(described) = described.filter(|&it| Some(it) != digest_of(&claim.boxes)) else {
+            self.on_matching();
+            return false;
+        };
         if self.earlier.iter().any(|&it| it == described || it == HeartbeatDigest::UNKNOWN) {
             self.earlier = vec![described];
             return false;

@@ -1,53 +1,49 @@
-//! Decides whether a silent lease is due, by the rule of [`crate::expiry`].
+//! Marks and removes silent leases, by the rule of [`crate::expiry`].
 
 use std::time::Duration;
 
+use rollcall_cluster::history::Cause;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::NodeId;
 
-use super::table::Lease;
+use super::table::{Lease, TableKey};
+use super::writer::LeaseWriter;
+use crate::data::topology::Topology;
 use crate::expiry::Obstacles;
-use crate::leases::first_timeout;
-use crate::limits::ClientTimes;
+use crate::leases::{first_timeout, with_health};
+use crate::limits::{self, ClientTimes};
 
 const GRACE: Duration = ClientTimes::LEASE.grace;
 
 /// What may have kept renewals from this shard.
 #[derive(Debug, Default)]
-pub(in crate::data) struct RenewalConditions {
-    pub(in crate::data) obstacles: Obstacles,
+pub(crate) struct RenewalConditions {
+    pub(crate) obstacles: Obstacles,
     /// Renewals may go to nodes that this one cannot reach.
-    pub(super) is_cut_off: bool,
+    is_cut_off: bool,
     /// Empty unless this node is isolated.
-    pub(super) unreachable: Vec<NodeId>,
+    unreachable: Vec<NodeId>,
     /// When a node to which renewals may have gone was last lost. It can be this one.
-    lost_at: Option<Instant>,
+    pub(in crate::data) lost_at: Option<Instant>,
     /// When the first session node returned, and the least time that clients have from then on.
-    outage_end: Option<(Instant, Duration)>,
+    pub(in crate::data) outage_end: Option<(Instant, Duration)>,
 }
 
 impl RenewalConditions {
-    pub(in crate::data) fn on_renewals_lost(&mut self, now: Instant) {
-        self.lost_at = Some(now);
-    }
-
-    pub(in crate::data) fn on_outage_ended(&mut self, now: Instant, return_grace: Duration) {
-        self.outage_end = Some((now, return_grace));
-    }
-
-    pub(super) fn on_stall(&mut self, now: Instant) {
+    /// Records that this core has stalled, so that its timers must start again.
+    pub(crate) fn on_stall(&mut self, now: Instant) {
         let grace = self.outage_end.map(|(at, grace)| grace.saturating_sub(now.since(at)));
-        self.on_outage_ended(now, grace.unwrap_or_default());
+        self.outage_end = Some((now, grace.unwrap_or_default()));
     }
 
-    pub(super) fn set_unreachable(&mut self, now: Instant, nodes: &[NodeId]) {
+    pub(crate) fn set_unreachable(&mut self, now: Instant, nodes: &[NodeId]) {
         if self.unreachable.iter().any(|node| !nodes.contains(node)) {
             self.obstacles.hold_until(now + GRACE);
         }
         self.unreachable = nodes.to_vec();
     }
 
-    pub(super) fn set_cut_off(&mut self, now: Instant, is_cut_off: bool) {
+    pub(crate) fn set_cut_off(&mut self, now: Instant, is_cut_off: bool) {
         if std::mem::replace(&mut self.is_cut_off, is_cut_off) {
             self.obstacles.hold_until(now + GRACE);
         }
@@ -59,7 +55,7 @@ impl RenewalConditions {
     }
 
     /// How long a lease that is due stays listed as unhealthy. A long grace period after an outage includes that time.
-    pub(super) fn unhealthy_time(&self, lease: &Lease) -> Duration {
+    fn unhealthy_time(&self, lease: &Lease) -> Duration {
         let removed_after = lease.timers.removed_after;
         let left = removed_after - first_timeout(lease.timers, lease.is_healthy);
         match self.outage_end {
@@ -74,7 +70,7 @@ impl RenewalConditions {
 
     /// Gives a lease the time that an outage or the loss of a node has taken from its client. If it `is_blocked`, its renewals
     /// do not reach this shard.
-    pub(super) fn postpone(&self, now: Instant, lease: &mut Lease, is_blocked: bool) {
+    fn postpone(&self, now: Instant, lease: &mut Lease, is_blocked: bool) {
         let timeout = first_timeout(lease.timers, lease.is_healthy);
         if is_blocked {
             lease.extend_to(now + GRACE);
@@ -92,6 +88,41 @@ impl RenewalConditions {
             && lost_at <= self.due_at(lease.deadline)
         {
             (lease.deadline, lease.is_extended) = (lost_at + timeout.min(GRACE), true);
+        }
+    }
+}
+
+impl<T: Topology> LeaseWriter<'_, T> {
+    /// Handles the leases that are due, in batches.
+    pub(in crate::data) fn on_timeout(&mut self) {
+        for _ in 0..limits::LEASES_DUE_PER_TURN {
+            let Some(key) = self.state.leases.pop_due(self.now.monotonic) else {
+                break;
+            };
+            self.on_due(&key);
+            self.state.leases.schedule(&key);
+        }
+        self.state.leases.dates.expire(self.now.monotonic);
+    }
+
+    fn on_due(&mut self, key: &TableKey) {
+        let (now, found, table) =
+            (self.now.monotonic, self.find(key, key.1.id()), &mut self.state.leases);
+        let (Some(found), Some(lease)) = (found, table.leases.get_mut(key)) else {
+            return table.remove(key);
+        };
+        let conditions = &table.conditions;
+        if conditions.due_at(lease.deadline) <= now {
+            let is_blocked = self.topology.is_blocked(&key.0, &conditions.unreachable);
+            conditions.postpone(now, lease, is_blocked || conditions.is_cut_off);
+        }
+        match conditions.unhealthy_time(lease) {
+            _ if now < conditions.due_at(lease.deadline) => {}
+            Duration::ZERO => self.end(&found, self.date_of(&found), Cause::HeartbeatTimeout),
+            left => {
+                (lease.deadline, lease.is_healthy) = (lease.deadline + left, false);
+                self.list(&key.0, with_health(&found.claim, false), Cause::HeartbeatTimeout);
+            }
         }
     }
 }

@@ -1,14 +1,17 @@
 //! Carries out heartbeats.
 
+use std::sync::Arc;
+
 use rollcall_cluster::history::Cause;
-use rollcall_cluster::lease::{LeaseAction, LeaseCall, LeaseCaller, LeaseOutcome, LeaseTerms};
-use rollcall_protocol::machine::Now;
+use rollcall_cluster::lease::{LeaseCall, LeaseOutcome};
 use rollcall_protocol::model::lifetime::HeartbeatDigest;
 use rollcall_protocol::model::publisher::Publisher;
 
+use super::calls::Write;
 use super::descriptions::Descriptions;
 use super::table::{Lease, TableKey};
-use super::writer::{Found, LeaseWriter, Write, charge_for};
+use super::writer::{Found, LeaseWriter};
+use crate::access::Caller;
 use crate::data::topology::Topology;
 use crate::leases::{
     ClaimOrigin, adopt_credentials, claim_for, digest_of, first_timeout, redescribed, terms_of,
@@ -18,139 +21,90 @@ use crate::limits::ClientTimes;
 
 impl<T: Topology> LeaseWriter<'_, T> {
     /// Restarts the timers of a lease, and repeats a registration that its heartbeat shows to be lost.
-    pub(super) fn on_heartbeat(
-        &mut self,
-        now: Now,
-        write: Write<'_>,
-        mut found: Found,
-    ) -> LeaseOutcome {
+    pub(super) fn renew(&mut self, write: Write<'_>, mut found: Found) -> LeaseOutcome {
+        let (now, call, is_own) =
+            (self.now.monotonic, write.call, found.key.1.matches(&write.call.id));
         if found.claim.awaits_client() {
-            self.adopt_restored(now, write.call, &mut found);
+            found.claim = self.adopt_restored(call, &found);
         }
-        let Some(interval_ms) = self.renew(now, write.call, &mut found) else {
+        let (Found { key, claim }, leases) = (&mut found, &mut self.state.leases);
+        let Some(lease) = leases.get_mut(key) else {
             return LeaseOutcome::Unknown;
         };
-        if write.is_waiting()
-            && found.key.1.matches(&write.call.id)
-            && let LeaseAction::Heartbeat(Some(described)) = &write.call.action
-            && let Some(terms) = self.find_lost(now, &found, described)
-            && write.follows(self.date_of(&found))
-        {
-            let date = self.latest_date(write.service).next();
-            let outcome = self.put(now, write, &terms, Some(found), date);
-            return outcome.unwrap_or(LeaseOutcome::Renewed { interval_ms });
-        }
-        let is_light = write.call.action.terms().is_none();
-        let lease = self.0.state.leases.get_mut(&found.key).filter(|_| write.is_waiting());
-        if lease.is_some_and(|it| it.descriptions.asks_for_full(now.monotonic, is_light)) {
-            LeaseOutcome::DescriptionDue { interval_ms }
-        } else {
-            LeaseOutcome::Renewed { interval_ms }
-        }
-    }
-
-    /// Returns the interval of the lease's heartbeats.
-    fn renew(&mut self, now: Now, call: &LeaseCall, found: &mut Found) -> Option<u32> {
-        let (Found { key, claim }, leases) = (found, &mut self.0.state.leases);
-        let lease = leases.get_mut(key)?;
         let was_unknown = lease.caller.is_none();
-        let caller = lease.caller.get_or_insert_with(|| match key.1.matches(&call.id) {
+        let caller = lease.caller.get_or_insert_with(|| match is_own {
             true => call.caller.clone(),
-            false => LeaseCaller::default(),
+            false => Caller::anonymous(call.caller.peer, call.caller.protocol),
         });
         let has_other_caller = adopt_credentials(caller, &call.caller) || was_unknown;
         let was_healthy = std::mem::replace(&mut lease.is_healthy, true);
         let (timeout, interval_ms) = (first_timeout(lease.timers, true), lease.timers.interval_ms);
-        (lease.deadline, lease.is_extended) = (now.monotonic + timeout, false);
-        lease.renewed_at = Some(now.monotonic);
+        (lease.deadline, lease.renewed_at, lease.is_extended) = (now + timeout, Some(now), false);
+        let described = call.action.terms();
+        let is_lost = write.is_waiting()
+            && is_own
+            && described.is_some_and(|it| lease.descriptions.shows_loss(claim, it));
+        let wants_full =
+            write.is_waiting() && lease.descriptions.asks_for_full(now, described.is_none());
+        let registered = lease.descriptions.stored_in(claim.registered);
         leases.schedule(key);
         if !was_healthy {
-            *claim = self.list(now, &key.0, with_health(claim, true), Cause::HeartbeatResumed);
+            let healthy = Publisher { registered, ..with_health(claim, true) };
+            *claim = self.list(&key.0, healthy, Cause::HeartbeatResumed);
+        } else if registered != claim.registered {
+            *claim =
+                self.list(&key.0, Publisher { registered, ..(**claim).clone() }, Cause::Resync);
         } else if has_other_caller || timeout > ClientTimes::LEASE.grace {
             // A successor that lacks this heartbeat would wait only for the grace period.
-            self.0.topology.mark_dirty(&key.0, Some(&claim.register_id));
+            self.topology.mark_dirty(&key.0, Some(&claim.register_id));
         }
-        Some(interval_ms)
+        let lost = described.filter(|_| is_lost).and_then(|it| redescribed(claim, it));
+        let lost =
+            lost.filter(|it| it.boxes != found.claim.boxes && write.follows(self.date_of(&found)));
+        let date = |writer: &Self| writer.latest_date(&call.service).next();
+        let written = lost.and_then(|terms| self.put(write, &terms, Some(found), date(self)).ok());
+        written.unwrap_or(LeaseOutcome::Renewed { interval_ms, wants_full })
     }
 
-    /// A held registration that is stale still shows that its client was alive.
-    pub(super) fn note_alive(&mut self, now: Now, write: Write<'_>, key: &TableKey) {
-        if write.held_at(now).is_some()
-            && let Some(lease) = self.0.state.leases.get_mut(key).filter(|it| it.is_healthy)
-        {
-            let left = first_timeout(lease.timers, true).saturating_sub(write.age());
-            lease.extend_to(now.monotonic + left);
-        }
-    }
-
-    /// Returns the terms of the lost registration that a full heartbeat describes.
-    fn find_lost(&mut self, now: Now, found: &Found, terms: &LeaseTerms) -> Option<LeaseTerms> {
-        let Found { key, claim } = found;
-        let descriptions = &mut self.0.state.leases.get_mut(key)?.descriptions;
-        let described = (terms.boxes != claim.boxes).then(|| digest_of(&terms.boxes)).flatten();
-        let Some(described) = described.filter(|&it| Some(it) != digest_of(&claim.boxes)) else {
-            descriptions.on_matching();
-            return None;
-        };
-        if descriptions.on_differing(described) {
-            return redescribed(claim, terms).filter(|terms| terms.boxes != claim.boxes);
-        }
-        let mut stored = Publisher::clone(claim);
-        descriptions.store(&mut stored);
-        if stored.registered != claim.registered {
-            self.list(now, &key.0, stored, Cause::Resync);
-        }
-        None
-    }
-
-    /// Takes the descriptions of a lease that a call is about to write.
+    /// Takes the descriptions of a lease that a call is about to write with this claim.
     pub(super) fn take_descriptions(
         &mut self,
         key: &TableKey,
         found: Option<&Found>,
         call: &LeaseCall,
+        claim: &Publisher,
     ) -> Descriptions {
-        let Some(found) = found else {
+        let Some(Found { key, claim: previous }) = found else {
             // A script may have replaced the lease of a running SDK.
             let is_unknown =
-                !call.action.is_heartbeat() && self.0.state.leases.dates.has_tombstone(key);
+                !call.action.is_heartbeat() && self.state.leases.dates.tombstone(key).is_some();
             return Descriptions::after(Vec::from_iter(
                 is_unknown.then_some(HeartbeatDigest::UNKNOWN),
             ));
         };
-        let mut descriptions = match self.0.state.leases.get_mut(&found.key) {
-            Some(lease) => std::mem::take(&mut lease.descriptions),
-            None => Descriptions::of(found.claim.registered.lifetime()),
-        };
-        match &call.action {
-            LeaseAction::Put(terms) if terms.boxes == found.claim.boxes => {}
-            LeaseAction::Put(_) => {
-                digest_of(&found.claim.boxes)
-                    .into_iter()
-                    .for_each(|it| descriptions.on_replaced(it));
-            }
-            _ => descriptions.on_matching(),
+        let known = self.state.leases.get_mut(key).map(|it| std::mem::take(&mut it.descriptions));
+        let mut descriptions = known.unwrap_or_else(|| Descriptions::of(previous));
+        if call.action.is_heartbeat() {
+            descriptions.on_matching();
+        } else if claim.boxes != previous.boxes
+            && let Some(digest) = digest_of(&previous.boxes)
+        {
+            descriptions.on_replaced(digest);
         }
         descriptions
     }
 
     /// Makes a restored claim a lease again. A client that had to register would undo what a script has changed.
-    fn adopt_restored(&mut self, now: Now, call: &LeaseCall, found: &mut Found) {
-        let (terms, restored) = (terms_of(&found.claim), &*found.claim);
-        let descriptions = Descriptions::of(restored.registered.lifetime());
-        let origin = ClaimOrigin {
-            date: self.date_of(found),
-            sent_ms: restored.precedence.timestamp.cast_unsigned(),
-            previous: Some(restored),
-        };
+    fn adopt_restored(&mut self, call: &LeaseCall, found: &Found) -> Arc<Publisher> {
+        let (service, restored) = (&found.key.0, &*found.claim);
+        let (date, sent_ms) = (self.date_of(found), restored.precedence.timestamp.cast_unsigned());
         let call = LeaseCall { id: restored.register_id.clone(), ..call.clone() };
-        let mut claim = claim_for(&call, &terms, origin);
-        descriptions.store(&mut claim);
-        let mut lease = Lease::new(now.monotonic, call.id, terms.timers, terms.is_healthy);
-        lease.client = self.count_client(&found.key, &claim, None).unwrap_or_default();
-        (lease.charged_bytes, lease.descriptions) =
-            (charge_for::<T>(&found.key.0, &claim), descriptions);
-        self.0.state.leases.insert(found.key.clone(), lease);
-        found.claim = self.list(now, &found.key.0, claim, Cause::Registered);
+        let origin = ClaimOrigin { date, sent_ms, previous: Some(restored) };
+        let mut claim = claim_for(&call, &terms_of(restored), origin);
+        let mut lease = Lease::of_claim(self.now.monotonic, restored);
+        claim.registered = lease.descriptions.stored_in(claim.registered);
+        lease.charged_bytes = Self::charge_for(service, &claim);
+        self.state.leases.inherit(&found.key, &claim, lease);
+        self.list(service, claim, Cause::Registered)
     }
 }

@@ -1,33 +1,36 @@
 //! What a shard knows of each lease besides its claim, and the order in which those that it serves are due.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
+use rollcall_cluster::admission::connections::{Admission, AdmissionError, SharedPermit};
 use rollcall_cluster::deadlines::TimeLeft;
-use rollcall_cluster::lease::{LeaseCall, LeaseCaller, LeaseTimers, ReplicatedLease};
+use rollcall_cluster::lease::{LeaseCall, LeaseTimers, ReplicatedLease};
 use rollcall_protocol::machine::{Instant, earliest};
 use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::publisher::Publisher;
+use rollcall_protocol::nacos::placeholder;
 use rollcall_protocol::support::budget::{BudgetShare, MemoryBudget, RemovalAllowance};
 use rollcall_protocol::support::tables::{Seed, SeededMap};
 
 use super::bans::Bans;
-use super::clients::LeaseClients;
 use super::dates::LeaseDates;
 use super::descriptions::Descriptions;
 use super::expiry::RenewalConditions;
+use crate::access::Caller;
 use crate::access::cut_offs::LeaseClientId;
-use crate::leases::{LeaseKey, first_timeout, has_login_of};
+use crate::leases::{LeaseKey, first_timeout, has_login_of, is_importer, terms_of};
 use crate::limits;
 
-pub(super) type TableKey = (DataInfoId, LeaseKey);
+pub(in crate::data) type TableKey = (DataInfoId, LeaseKey);
 
 #[derive(Debug)]
 pub(super) struct Lease {
     /// The id of its claim.
     pub(super) id: RegisterId,
     /// `None` if it was rebuilt from a list, and its client has sent nothing since.
-    pub(super) caller: Option<LeaseCaller>,
+    pub(super) caller: Option<Caller>,
     pub(super) timers: LeaseTimers,
     pub(super) is_healthy: bool,
     /// When it becomes unhealthy or is removed.
@@ -40,9 +43,9 @@ pub(super) struct Lease {
     /// The loss of a node has postponed the deadline since then.
     pub(super) is_extended: bool,
     /// Its entry among the deadlines, if this shard serves it. A renewal leaves that early entry where it is.
-    scheduled_at: Option<Instant>,
-    /// The client that it counts as, if this shard serves it.
-    pub(super) client: Option<LeaseClientId>,
+    pub(super) scheduled_at: Option<Instant>,
+    /// Counts its client, if this shard serves it.
+    pub(super) permit: Option<Arc<SharedPermit>>,
     /// What a single node has charged for it.
     pub(super) charged_bytes: usize,
 }
@@ -61,9 +64,30 @@ impl Lease {
             descriptions: Descriptions::default(),
             is_extended: false,
             scheduled_at: None,
-            client: None,
+            permit: None,
             charged_bytes: 0,
         }
+    }
+
+    /// The same for a lease of which only the claim is left.
+    pub(super) fn of_claim(now: Instant, claim: &Publisher) -> Self {
+        let (terms, descriptions) = (terms_of(claim), Descriptions::of(claim));
+        Self {
+            descriptions,
+            ..Self::new(now, claim.register_id.clone(), terms.timers, terms.is_healthy)
+        }
+    }
+
+    pub(super) fn of_replica(now: Instant, id: &RegisterId, replicated: ReplicatedLease) -> Self {
+        let ReplicatedLease { caller, timers, is_healthy, earlier, left } = replicated;
+        let (deadline, descriptions) = (left.deadline(now), Descriptions::after(earlier));
+        Self { caller, deadline, descriptions, ..Self::new(now, id.clone(), timers, is_healthy) }
+    }
+
+    pub(super) fn export(&self, now: Instant) -> ReplicatedLease {
+        let (caller, earlier) = (self.caller.clone(), self.descriptions.earlier.clone());
+        let left = TimeLeft::until(self.deadline, now);
+        ReplicatedLease { caller, timers: self.timers, is_healthy: self.is_healthy, earlier, left }
     }
 
     pub(super) fn extend_to(&mut self, deadline: Instant) {
@@ -74,16 +98,16 @@ impl Lease {
 /// The leases that a shard serves or replicates.
 #[derive(Debug)]
 pub(in crate::data) struct LeaseTable {
-    leases: SeededMap<TableKey, Box<Lease>>,
+    pub(super) leases: SeededMap<TableKey, Box<Lease>>,
     deadlines: BTreeSet<(Instant, TableKey)>,
     /// The leases of certificates that have a login. Their ids do not show the key that their client may use next.
-    with_logins: BTreeSet<TableKey>,
+    with_logins: BTreeMap<DataInfoId, BTreeSet<LeaseKey>>,
     pub(in crate::data) dates: LeaseDates,
     pub(in crate::data) conditions: RenewalConditions,
-    pub(super) clients: LeaseClients,
+    pub(super) admission: Option<Arc<Admission>>,
     /// A cluster node charges its leases with all else that it stores.
     pub(super) share: Option<BudgetShare>,
-    pub(super) bans: Bans,
+    pub(in crate::data) bans: Bans,
 }
 
 impl LeaseTable {
@@ -91,10 +115,10 @@ impl LeaseTable {
         Self {
             leases: seed.map(),
             deadlines: BTreeSet::new(),
-            with_logins: BTreeSet::new(),
+            with_logins: BTreeMap::new(),
             dates: LeaseDates::default(),
             conditions: RenewalConditions::default(),
-            clients: LeaseClients::default(),
+            admission: None,
             share: None,
             bans: Bans::default(),
         }
@@ -132,24 +156,47 @@ impl LeaseTable {
         self.leases.get_mut(key).map(Box::as_mut)
     }
 
+    pub(in crate::data) fn caller_of(&self, key: &TableKey) -> Option<&Caller> {
+        self.get(key)?.caller.as_ref()
+    }
+
     /// The lease that the sender of a call has registered with a certificate, before its key existed.
-    pub(super) fn find_by_login(&self, service: &DataInfoId, call: &LeaseCall) -> Option<TableKey> {
-        let unscoped = call.unscoped_id.as_ref()?;
-        let mut keys = self.with_logins.iter().filter(|(of, _)| of == service);
-        let found = keys.find(|key| {
-            let caller = self.get(key).and_then(|lease| lease.caller.as_ref());
-            caller.is_some_and(|caller| has_login_of(caller, call))
-                && key.1.matches(&unscoped.scoped_to(key.1.id().owner()))
-        });
-        found.cloned()
+    pub(super) fn find_by_login(&self, call: &LeaseCall) -> Option<TableKey> {
+        let (unscoped, keys) = (call.unscoped_id.as_ref()?, self.with_logins.get(&call.service)?);
+        let is_same = |key: &&LeaseKey| key.matches(&unscoped.scoped_to(key.id().owner()));
+        let mut keys = keys.iter().filter(is_same).map(|key| (call.service.clone(), key.clone()));
+        keys.find(|key| has_login_of(self.caller_of(key), &call.caller))
+    }
+
+    /// Counts the client of a lease toward the limits of the node and of its address.
+    pub(super) fn count_client(
+        &self,
+        service: &DataInfoId,
+        claim: &Publisher,
+        lease: &mut Lease,
+    ) -> Result<(), AdmissionError> {
+        let is_import = placeholder::name_in(&lease.id).is_some()
+            && lease.caller.as_ref().is_none_or(is_importer);
+        if let Some(admission) = self.admission.as_ref().filter(|_| !is_import) {
+            let (client, address) =
+                (LeaseClientId::of(service, claim), SocketAddr::from(claim.address));
+            lease.permit = Some(SharedPermit::acquire(admission, client.0, address.ip())?);
+        }
+        Ok(())
+    }
+
+    /// Serves a lease that another process has accepted. No limit refuses it.
+    pub(super) fn inherit(&mut self, key: &TableKey, claim: &Publisher, mut lease: Lease) {
+        let _ = self.count_client(&key.0, claim, &mut lease);
+        self.insert(key.clone(), lease);
+        self.schedule(key);
     }
 
     /// Adds a lease, in place of the one with this key.
     pub(super) fn insert(&mut self, key: TableKey, lease: Lease) {
         self.remove(&key);
-        let caller = lease.caller.as_ref();
-        if caller.is_some_and(|caller| caller.principal.is_some() && caller.login.is_some()) {
-            self.with_logins.insert(key.clone());
+        if lease.caller.as_ref().is_some_and(|it| it.principal.is_some() && it.login.is_some()) {
+            self.with_logins.entry(key.0.clone()).or_default().insert(key.1.clone());
         }
         if let Some(share) = self.share.as_mut().filter(|_| lease.charged_bytes > 0) {
             share.replace(0, lease.charged_bytes);
@@ -162,7 +209,9 @@ impl LeaseTable {
         let Some(lease) = self.leases.remove(key) else {
             return;
         };
-        self.with_logins.remove(key);
+        if self.with_logins.get_mut(&key.0).is_some_and(|it| it.remove(&key.1) && it.is_empty()) {
+            self.with_logins.remove(&key.0);
+        }
         if let Some(share) = self.share.as_mut().filter(|_| lease.charged_bytes > 0) {
             share.replace(lease.charged_bytes, 0);
         }
@@ -184,14 +233,11 @@ impl LeaseTable {
     }
 
     pub(super) fn stop_serving(&mut self, key: &TableKey) {
-        let Some(lease) = self.leases.get_mut(key) else {
-            return;
-        };
-        if let Some(at) = lease.scheduled_at.take() {
+        if let Some(lease) = self.leases.get_mut(key)
+            && let Some(at) = lease.scheduled_at.take()
+        {
+            lease.permit = None;
             self.deadlines.remove(&(at, key.clone()));
-        }
-        if let Some(client) = lease.client.take() {
-            self.clients.remove(client);
         }
     }
 
@@ -211,49 +257,19 @@ impl LeaseTable {
         Some(key)
     }
 
-    /// Returns the lease if it is still due after all that its client is owed, and the time until its removal.
-    pub(super) fn confirm_due(
-        &mut self,
-        now: Instant,
-        key: &TableKey,
-        is_blocked: bool,
-    ) -> Option<(&mut Lease, Duration)> {
-        let lease = self.leases.get_mut(key)?;
-        if self.conditions.due_at(lease.deadline) <= now {
-            self.conditions.postpone(now, lease, is_blocked);
-        }
-        let left = self.conditions.unhealthy_time(lease);
-        (self.conditions.due_at(lease.deadline) <= now).then_some((lease, left))
-    }
-
-    /// What a replica needs beside the claim with this id.
-    pub(in crate::data) fn export(
-        &self,
-        now: Instant,
-        service: &DataInfoId,
-        id: &RegisterId,
-    ) -> Option<Box<ReplicatedLease>> {
-        let lease = self.get(&key_of(service, id))?;
-        Some(Box::new(ReplicatedLease {
-            caller: lease.caller.clone(),
-            timers: lease.timers,
-            is_healthy: lease.is_healthy,
-            earlier: lease.descriptions.earlier.clone(),
-            left: TimeLeft::until(lease.deadline, now),
-        }))
+    /// What a replica needs beside the claim.
+    pub(in crate::data) fn export(&self, now: Instant, key: &TableKey) -> Option<ReplicatedLease> {
+        Some(self.get(key)?.export(now))
     }
 
     pub(in crate::data) fn import(
         &mut self,
         now: Instant,
-        service: &DataInfoId,
+        of: &DataInfoId,
         id: &RegisterId,
-        replicated: ReplicatedLease,
+        lease: ReplicatedLease,
     ) {
-        let ReplicatedLease { caller, timers, is_healthy, earlier, left } = replicated;
-        let lease = Lease::new(now, id.clone(), timers, is_healthy);
-        let (deadline, descriptions) = (left.deadline(now), Descriptions::after(earlier));
-        self.insert(key_of(service, id), Lease { caller, deadline, descriptions, ..lease });
+        self.insert(key_of(of, id), Lease::of_replica(now, id, lease));
     }
 
     /// Drops the lease whose claim with this id has left the shard.
@@ -286,6 +302,6 @@ impl LeaseTable {
     }
 }
 
-pub(super) fn key_of(service: &DataInfoId, id: &RegisterId) -> TableKey {
+pub(in crate::data) fn key_of(service: &DataInfoId, id: &RegisterId) -> TableKey {
     (service.clone(), LeaseKey::of(id))
 }

@@ -1,18 +1,17 @@
 //! Answers admin queries about the leases that a shard serves. Replicas report none, so a cluster shows each lease once.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::model::publisher::{Holder, Publisher};
 
 use super::stored_publishers;
-use crate::access::cut_offs::LeaseClientId;
-use crate::access::cut_offs::{AccessLoss, ClientAccess};
-use crate::access::{KeyChange, Principal};
+use crate::access::KeyChange;
+use crate::access::cut_offs::{AccessLoss, ClientAccess, LeaseClientId};
 use crate::data::Data;
-use crate::leases::is_ended_by;
+use crate::data::leases::key_of;
 use crate::query::{
     DataInfoIdRow, PageBuilder, PageCursor, ResultPage, Selection, SharedPublisher,
 };
@@ -23,7 +22,13 @@ impl Data {
         !self.state.leases.is_empty()
     }
 
-    /// The number of leases that this shard serves.
+    /// The claims of the leases that this shard serves as their owner, in the order of their services.
+    pub fn served_leases(&self) -> impl Iterator<Item = (&DataInfoId, &Arc<Publisher>)> {
+        let datums = self.state.datums.iter().filter(|(service, _)| self.is_complete(service));
+        datums.flat_map(|(service, datum)| datum.lease_claims().map(move |claim| (service, claim)))
+    }
+
+    /// The number of those.
     pub fn served_lease_count(&self) -> u64 {
         self.state.leases.served_count() as u64
     }
@@ -76,26 +81,16 @@ impl Data {
     /// One row for each lease of a page, with what its client would lose through a change of the keys.
     pub fn lease_access(&self, change: &KeyChange, after: &PageCursor) -> ResultPage<ClientAccess> {
         let ResultPage { rows, next } = self.leases(&Selection::All, after);
-        let rows = rows.into_iter().map(|lease| self.access_of(change, lease));
+        let rows = rows.into_iter().map(|SharedPublisher { data_info_id: service, publisher }| {
+            let caller = self.state.leases.caller_of(&key_of(&service, &publisher.register_id));
+            let principals = caller.iter().flat_map(|it| it.principals()).cloned().collect();
+            let mut client = ClientAccess::new(publisher.address.into(), None, principals);
+            client.lease_client = Some(LeaseClientId::of(&service, &publisher));
+            if change.ends_lease(caller, &publisher.register_id, &service) {
+                client.add(AccessLoss::Publisher(service));
+            }
+            client
+        });
         ResultPage { rows: rows.collect(), next }
-    }
-
-    fn access_of(&self, change: &KeyChange, lease: SharedPublisher) -> ClientAccess {
-        let SharedPublisher { data_info_id: service, publisher: claim } = lease;
-        let lease = self.state.leases.export(Instant::default(), &service, &claim.register_id);
-        let (caller, address) = (lease.and_then(|it| it.caller), claim.address.into());
-        let credentials = caller.iter().flat_map(|it| it.principal.iter().chain(&it.login));
-        let mut client = ClientAccess {
-            lease_client: Some(LeaseClientId::of(&service, &claim)),
-            ..ClientAccess::new(address, None, credentials.map(Principal::from).collect())
-        };
-        let is_ended = match &caller {
-            Some(caller) => is_ended_by(change, caller, address, &service),
-            None => change.ends_publisher(&claim.register_id, &service),
-        };
-        if is_ended {
-            client.add(AccessLoss::Publisher(service));
-        }
-        client
     }
 }

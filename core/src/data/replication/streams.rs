@@ -21,7 +21,7 @@ use super::dirty::RetainedEntries;
 use super::ownership::{Ownership, ReplicaStream};
 use crate::data::datum::Datum;
 use crate::data::history::ShardHistory;
-use crate::data::leases::LeaseTable;
+use crate::data::leases::{LeaseTable, key_of};
 use crate::data::retention::Retention;
 use crate::data::store::DatumStore;
 use crate::data::{Effect, ShardState};
@@ -330,7 +330,8 @@ impl<'a> StreamSender<'a> {
             claims: datum.map_or_else(ShortList::new, |datum| datum.export_claims(&register_id)),
             lease: datum
                 .filter(|it| !self.leases.is_empty() && it.lease_claim(&register_id).is_some())
-                .and_then(|_| self.leases.export(self.now, &data_info_id, &register_id)),
+                .and_then(|_| self.leases.export(self.now, &key_of(&data_info_id, &register_id)))
+                .map(Box::new),
             register_id,
         });
         ReplicationEntry {

@@ -204,7 +204,7 @@ impl<'a> TakeoverHandler<'a> {
         });
         let services = self.state.datums.ids_in_slot(slot);
         if is_handover {
-            services.iter().for_each(|service| self.writer().leases().mark_dirty(service));
+            self.writer().leases(now).mark_dirty(&services);
             self.sender().send_changes(slot, out);
         }
         self.cluster.dirty.remove(&slot);
@@ -236,8 +236,8 @@ impl<'a> TakeoverHandler<'a> {
             self.cluster.interrupted_waits.insert(slot, wait);
         }
         self.state.outbox.discard_slot(slot, &self.cluster.table);
+        self.writer().leases(now).give_up(&services);
         for data_info_id in services {
-            self.writer().leases().give_up(&data_info_id);
             if let Some(datum) = self.state.datums.get_mut(&data_info_id) {
                 datum.end_ownership();
             }
@@ -328,7 +328,7 @@ impl<'a> TakeoverHandler<'a> {
             self.complete_if_resynced(now, slot, out);
         } else {
             let late = Inheritance { writes: writes.collect(), ..Inheritance::default() };
-            self.writer().leases().apply_stored(now, late, out);
+            self.writer().leases(now).apply_stored(late, out);
         }
     }
 
@@ -422,14 +422,8 @@ impl<'a> TakeoverHandler<'a> {
         }
         let hashes = self.cluster.table.count().hashes(slot);
         let inherited = self.state.datums.ids_in_slot(slot);
-        self.writer().leases().take_over(
-            now,
-            *hashes.start(),
-            &inherited,
-            succession,
-            leases.latest,
-        );
-        self.writer().leases().apply_stored(now, leases, out);
+        self.writer().leases(now).take_over(*hashes.start(), &inherited, succession, leases.latest);
+        self.writer().leases(now).apply_stored(leases, out);
         PersistentWriter(self.writer()).take_over(now, hashes, inherited);
         for (session, input) in queued {
             self.on_input(now, slot, session, input, out);

@@ -23,7 +23,7 @@ fn send(node: &mut JournaledShard, request: LeaseRequest) -> LeaseOutcome {
     let grant = Guard::default().authorize(&caller, Permission::Publish, &id("s")).unwrap();
     let call = Arc::new(request.into_call(&grant, |_| "z".into()).unwrap());
     let standing = Standing::Waiting { ticket: node.data.lease_date(0).date() };
-    let message = ToData::Lease { data_info_id: id("s"), token: Token(1), call, standing };
+    let message = ToData::Lease { token: Token(1), call, standing };
     node.handle(Event::FromSession { session: SESSION, message });
     node.settle();
     assert_eq!(node.data.check_invariants(), Ok(()));
@@ -53,7 +53,7 @@ fn a_disabled_instance_stays_disabled_whatever_its_heartbeats_describe() {
 
         for _ in 0..20 {
             let beat = LeaseRequest::renew_instance(id("s"), &instance(PLAIN), is_full);
-            assert!(send(&mut node, beat).is_renewal());
+            assert!(matches!(send(&mut node, beat), LeaseOutcome::Renewed { .. }));
             assert_eq!(listed(&node), [instance(DISABLED)]);
             node.advance(Duration::from_secs(5));
         }

@@ -37,7 +37,7 @@ fn set_keys(cluster: &mut TestCluster, after: &Guard) {
 fn revoke_certificate_a(cluster: &mut TestCluster) {
     cluster.update_all(|node| {
         let now = node.engine.now();
-        node.engine.data_mut().end_leases_of_certificates(now, |name| name == "a");
+        node.engine.data_mut().end_leases_of_certificates(now, Box::new(|name| name == "a"));
     });
 }
 
@@ -272,4 +272,65 @@ fn a_lease_that_was_rebuilt_from_a_list_ends_with_its_key() {
     set_keys(&mut cluster, &guard(&[reader]));
 
     assert_eq!(cluster.listed(), NOTHING);
+}
+
+#[test]
+fn a_key_stays_revoked_through_further_changes_during_a_move() {
+    let mut cluster = TestCluster::new();
+    set_keys(&mut cluster, &keys(&["a", "b"]));
+    cluster.must_send_as(D, &with_key("a"), put("one", 600));
+    cluster.must_send_as(D, &with_key("b"), put("two", 600));
+
+    let listed = listed_after_move(cluster, |it| {
+        set_keys(it, &keys(&["b"]));
+        set_keys(it, &keys(&["b", "c"]));
+    });
+
+    assert_eq!(listed, ["two"]);
+}
+
+#[test]
+fn a_held_registration_does_not_outlast_its_key_however_often_the_keys_change() {
+    let mut cluster = TestCluster::new();
+    set_keys(&mut cluster, &keys(&["a", "b"]));
+    cluster.isolate(D, true);
+    cluster.must_send_as(D, &with_key("a"), put("one", 600));
+    cluster.must_send_as(D, &with_key("b"), put("two", 600));
+    set_keys(&mut cluster, &keys(&["b"]));
+    set_keys(&mut cluster, &keys(&["b", "c"]));
+
+    cluster.heal(D);
+
+    assert_eq!(cluster.listed(), ["two"]);
+}
+
+#[test]
+fn a_certificate_stays_revoked_through_another_revocation_during_a_move() {
+    let mut cluster = TestCluster::new();
+    cluster.must_send_as(D, &holder_of(Principal::certificate("a")), put("one", 600));
+
+    let listed = listed_after_move(cluster, |it| {
+        revoke_certificate_a(it);
+        it.update_all(|node| {
+            let now = node.engine.now();
+            node.engine.data_mut().end_leases_of_certificates(now, Box::new(|name| name == "b"));
+        });
+    });
+
+    assert_eq!(listed, NOTHING);
+}
+
+#[test]
+fn a_registration_that_is_under_way_does_not_outlast_its_certificate() {
+    let (mut cluster, holder) = (TestCluster::new(), holder_of(Principal::certificate("a")));
+    cluster.delayed.insert((D, A));
+    let call = cluster.enqueue(D, &holder, put("one", 600));
+    revoke_certificate_a(&mut cluster);
+    cluster.wait(500);
+
+    cluster.release();
+
+    assert_eq!(cluster.response(call), Some(UNAVAILABLE));
+    cluster.wait(3_000);
+    cluster.must_send_as(D, &holder, put("renewed certificate", 600));
 }

@@ -91,7 +91,7 @@ fn a_stall_restarts_the_timers() {
     node.skip(60_000);
     node.update_all(|it| {
         let now = it.engine.now().monotonic;
-        it.engine.data_mut().on_stall(now);
+        it.engine.data_mut().renewal_conditions().on_stall(now);
     });
 
     assert_eq!(node.listed(), [ADDRESS, "one"]);
@@ -116,7 +116,7 @@ fn delayed_renewals_are_an_obstacle() {
 
     cluster.update_all(|it| {
         let now = it.engine.now().monotonic;
-        it.engine.data_mut().on_renewals_delayed(now);
+        it.engine.data_mut().renewal_conditions().obstacles.record(now);
     });
 
     cluster.assert_changes_after(20_000, &[UNHEALTHY]);

@@ -307,3 +307,21 @@ fn a_session_releases_the_memory_of_its_outbox() {
 
     assert_eq!(bytes(&mut cluster), before);
 }
+
+#[test]
+fn new_timers_change_nothing_else_and_bring_no_instance_back() {
+    let update = instance("10.0.0.7:80?preserved.ip.delete.timeout=90000&v=9");
+    let retime = || LeaseRequest::retime_instance(service(), &update);
+    let mut cluster = TestCluster::new();
+    cluster.must_send(D, register(V1));
+
+    cluster.must_send(D, retime());
+    assert_eq!(cluster.listed(), ["10.0.0.7:80?preserved.ip.delete.timeout=90000&v=1"]);
+
+    let call = delay(&mut cluster, retime());
+    cluster.must_send(B, deregister(ADDRESS));
+    cluster.release();
+
+    assert_eq!(cluster.finish(call), UNKNOWN);
+    assert_eq!(cluster.listed(), NOTHING);
+}

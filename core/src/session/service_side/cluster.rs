@@ -16,7 +16,7 @@ use std::sync::Arc;
 use rollcall_cluster::exchange::{DatumChange, ToData, ToSession};
 use rollcall_cluster::fence::{Fence, FenceVerdict};
 use rollcall_cluster::history::CauseHint;
-use rollcall_cluster::lease::LeaseDate;
+use rollcall_cluster::lease::{LeaseDate, StoredWrite};
 use rollcall_cluster::peer_message::{PeerMessage, PeerPayload, RetainedPuts};
 use rollcall_cluster::resend;
 use rollcall_cluster::resync::{self, Resync, VisibleList};
@@ -31,8 +31,9 @@ use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::support::budget::{MemoryBudget, RemovalAllowance};
 use rollcall_protocol::support::tables::Seed;
 
+use super::degraded::DegradedMode;
 use super::interests::Interests;
-use super::lease_outbox::{LeaseOutbox, stored};
+use super::lease_outbox::LeaseOutbox;
 use super::list_requests::{ListRequest, ListRequests};
 use super::registrations::SessionRegistrations;
 use crate::limits;
@@ -89,6 +90,7 @@ pub(super) struct SessionClusterHandler<'a> {
     pub(super) registrations: &'a SessionRegistrations,
     pub(super) interests: &'a Interests,
     pub(super) outbox: &'a LeaseOutbox,
+    pub(super) degraded: &'a DegradedMode,
     pub(super) out: &'a mut Vec<Effect>,
 }
 
@@ -439,8 +441,8 @@ impl SessionClusterHandler<'_> {
     fn resync_where_needed(&mut self, slots: &BTreeSet<Slot>) {
         let table = &self.cluster.table;
         let first = Epoch::first_of(table.version().generation);
-        let written = self.outbox.all(self.now).map(|((service, _), _)| table.slot_of(service));
-        let written = BTreeSet::from_iter(written);
+        let written =
+            BTreeSet::from_iter(self.stored_writes().map(|it| table.slot_of(&it.call.service)));
         let is_needed = |&slot: &Slot| {
             let row = table.row(slot);
             !row.is_complete || row.epoch == first || self.has_used(slot) || written.contains(&slot)
@@ -469,14 +471,21 @@ impl SessionClusterHandler<'_> {
                 resync.removed.push(removed);
             }
         }
-        for (write, standing) in self.outbox.all(self.now) {
-            if let Some(resync) = resyncs.get_mut(&self.cluster.table.slot_of(&write.0)) {
-                resync.leases.push(stored(write, standing));
+        for write in self.stored_writes() {
+            if let Some(resync) = resyncs.get_mut(&self.cluster.table.slot_of(&write.call.service))
+            {
+                resync.leases.push(write);
             }
         }
         for (slot, resync) in resyncs {
             self.send(slot, PeerPayload::Resync(resync));
         }
+    }
+
+    /// The writes of leases that this session has answered, and that an owner may lack.
+    fn stored_writes(&self) -> impl Iterator<Item = StoredWrite> {
+        let held = self.degraded.held_writes(self.now).map(|(_, write)| write);
+        self.outbox.stored(self.now).chain(held)
     }
 
     /// Builds the resync of a slot, without this session's own removals and its writes of leases.

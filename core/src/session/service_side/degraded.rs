@@ -20,20 +20,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use rollcall_cluster::exchange::{OwnerLimit, ToData, Token};
-use rollcall_cluster::lease::{LeaseCall, LeaseOutcome};
+use rollcall_cluster::lease::{LeaseAction, LeaseCall, LeaseOutcome, StoredWrite};
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::DataInfoId;
-use rollcall_protocol::model::publisher::Publishers;
+use rollcall_protocol::model::publisher::{Publisher, Publishers};
 use rollcall_protocol::model::version::{DatumVersion, DegradedIssuer};
+use rollcall_protocol::refusal::RefusalKind;
 
 use super::interests::{InterestAction, Interests};
-use super::lease_outbox::LeaseOutbox;
 use super::registrations::{RegistrationAction, SessionRegistrations};
 use crate::data::Data;
 use crate::limits;
 use crate::session::identity::SessionIdentity;
 use leases::LocalLeases;
-pub(super) use leases::{LastKnown, LocalCall};
+pub(super) use leases::{LocalCall, UNAWAITED};
 use list::{DegradedList, ListSource, look_the_same};
 use slots::{DegradedSlots, SlotChanges};
 
@@ -53,6 +53,8 @@ pub(super) struct DegradedMode {
     copy_deadlines: VecDeque<(Instant, DataInfoId)>,
     /// The held writes of leases that the lists show, or have left out because of this limit.
     pub(super) visible_leases: Vec<(Token, Option<OwnerLimit>)>,
+    /// The memory of all held writes at the last scan, and of those since.
+    held_bytes: usize,
     /// Since when this node is known to be the only session node that runs.
     alone_since: Option<Instant>,
 }
@@ -80,9 +82,9 @@ enum Comparison {
 }
 
 #[derive(Debug, Default)]
-struct DegradedService {
+pub(super) struct DegradedService {
     list: DegradedList,
-    leases: LocalLeases,
+    pub(super) leases: LocalLeases,
     /// The changes whose clients are answered after the next rebuild.
     waiting: Vec<Token>,
     is_scheduled: bool,
@@ -111,7 +113,6 @@ pub(super) struct DegradedHandler<'a> {
     pub(super) interests: &'a mut Interests,
     pub(super) registration_actions: &'a mut Vec<RegistrationAction>,
     pub(super) interest_actions: &'a mut Vec<InterestAction>,
-    pub(super) outbox: &'a mut LeaseOutbox,
     pub(super) is_cut_off: bool,
 }
 
@@ -152,42 +153,47 @@ impl DegradedMode {
         SlotChanges { degraded, healed }
     }
 
-    /// Serves a call about a lease. Returns its outcome, and whether it is a write that waits for the next rebuild.
+    /// Holds a write of a lease until the next rebuild, and returns its outcome. The outcome of any other call is the error.
     pub(super) fn on_lease_call(
         &mut self,
         now: Now,
-        id: &DataInfoId,
-        call: LocalCall<'_>,
-        last_known: LastKnown<'_>,
-        outbox: &mut LeaseOutbox,
-    ) -> (LeaseOutcome, bool) {
-        let service = self.schedule(id);
-        let list = last_known.list.or(service.list.base());
-        service.leases.on_call(now, id, call, LastKnown { list, ..last_known }, outbox)
-    }
-
-    /// Takes a write of a lease that the owner has confirmed before its slot became degraded.
-    pub(super) fn on_lease_confirmed(
-        &mut self,
-        now: Now,
-        id: &DataInfoId,
-        call: &Arc<LeaseCall>,
-        version: DatumVersion,
-    ) {
-        self.schedule(id).leases.on_confirmed(now, call, version);
+        local: LocalCall<'_>,
+    ) -> Result<LeaseOutcome, LeaseOutcome> {
+        let (call, bytes) = (local.call, limits::LEASE_BYTES + local.call.text_bytes());
+        let is_full = call.action != LeaseAction::Heartbeat(None)
+            && self.held_bytes + bytes > limits::LEASE_HELD_BYTES_MAX;
+        if is_full
+            && !self.services.get(&call.service).is_some_and(|it| it.leases.has_room_for(call))
+            || matches!(call.action, LeaseAction::Retime(_))
+        {
+            let reason = "this node is isolated, and cannot take this change; use another node";
+            return Err(LeaseOutcome::refused(RefusalKind::Unavailable, reason));
+        }
+        let service = self.schedule(&call.service);
+        let list = local.list.or(service.list.base());
+        service.leases.hold(now, LocalCall { list, ..local }).inspect(|_| self.held_bytes += bytes)
     }
 
     /// The owner has decided on a held write. Its list has the result from this version on.
     pub(super) fn on_lease_applied(
         &mut self,
-        id: &DataInfoId,
-        call: &Arc<LeaseCall>,
+        token: Token,
+        call: &LeaseCall,
         version: DatumVersion,
     ) {
-        if let Some(service) = self.services.get_mut(id) {
-            service.leases.on_applied(call, version);
+        if self.services.contains_key(&call.service) {
+            self.schedule(&call.service).leases.on_applied(token, call, version);
         }
-        self.on_owner_message(id);
+    }
+
+    /// The writes of leases that this node has answered alone.
+    pub(super) fn held_writes(&self, now: Instant) -> impl Iterator<Item = (Token, StoredWrite)> {
+        self.services.values().flat_map(move |it| it.leases.held(now))
+    }
+
+    /// The claims of the registrations among those.
+    pub(super) fn held_claims(&self) -> impl Iterator<Item = (&DataInfoId, &Arc<Publisher>)> {
+        self.services.iter().flat_map(|(id, it)| it.leases.held_claims().map(move |it| (id, it)))
     }
 
     /// Records a message to the owner of a degraded slot.
@@ -268,7 +274,7 @@ impl DegradedMode {
         }
     }
 
-    fn schedule(&mut self, id: &DataInfoId) -> &mut DegradedService {
+    pub(super) fn schedule(&mut self, id: &DataInfoId) -> &mut DegradedService {
         // Bounded by the services that are watched, were changed since the last scan, or have a
         // history, which the known lists bound.
         let service = self.services.entry(id.clone()).or_default();
@@ -299,7 +305,9 @@ impl DegradedHandler<'_> {
                     self.rebuild(&id, &mut service, issuer);
                     true
                 }
-                None => !self.try_end(&id, &mut service),
+                None => {
+                    !self.try_end(&id, &mut service) || service.leases.held(now).next().is_some()
+                }
             };
             work += 1 + service.list.len() + self.registrations.count_of(&id);
             if is_needed {
@@ -313,8 +321,10 @@ impl DegradedHandler<'_> {
     /// a service is not needed any more.
     fn scan(&mut self) {
         let may_show = !self.are_lists_withheld();
-        let DegradedMode { slots, services, alone_since, .. } = &mut *self.mode;
         let now = self.now.monotonic;
+        let held = self.mode.held_writes(now);
+        self.mode.held_bytes = held.map(|(_, it)| limits::LEASE_BYTES + it.call.text_bytes()).sum();
+        let DegradedMode { slots, services, alone_since, .. } = &mut *self.mode;
         let is_alone = !self.is_cut_off && slots.is_only_session(self.identity.me.node);
         *alone_since = is_alone.then(|| alone_since.unwrap_or(now));
         let mut changed = Vec::new();
@@ -325,9 +335,10 @@ impl DegradedHandler<'_> {
                 .datum(id)
                 .map(|it| it.version())
                 .filter(|&it| is_watched && it > DatumVersion::UNKNOWN);
-            let is_due = service.is_withheld && may_show
-                || service.asked_at.is_some()
-                || alone_since.is_some_and(|since| service.leases.has_due(now, since));
+            let timed_since = alone_since.filter(|_| slots.contains(id));
+            let is_due = timed_since.is_some_and(|since| service.leases.expire(now, since))
+                || service.is_withheld && may_show
+                || service.asked_at.is_some();
             if !slots.contains(id) || is_due || copy > service.list.base_version() {
                 changed.push(id.clone());
                 return true;
@@ -354,12 +365,9 @@ impl DegradedHandler<'_> {
             return;
         }
         service.leases.on_base(service.list.base_version().unwrap_or(DatumVersion::UNKNOWN));
-        if let Some(since) = self.mode.alone_since {
-            service.leases.expire(self.now.monotonic, since, id, self.outbox);
-        }
         let mut merged = self.merge(id, service);
-        let decided =
-            service.leases.take_waiting(self.now.monotonic, id, &merged.omitted, self.outbox);
+        let send = |request| self.registration_actions.push(RegistrationAction::ToOwner(request));
+        let decided = service.leases.take_waiting(self.now.monotonic, &merged.omitted, send);
         if decided.iter().any(|(_, has_room)| !has_room) {
             merged = self.merge(id, service);
         }

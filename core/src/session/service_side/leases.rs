@@ -11,50 +11,38 @@ use rollcall_cluster::lease::{
 };
 use rollcall_cluster::slots::Slot;
 use rollcall_meta_core::RegistrationSide;
-use rollcall_protocol::machine::{Instant, earliest};
+use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{CoreId, DataInfoId};
-use rollcall_protocol::refusal::{Refusal, RefusalKind};
-use rollcall_protocol::support::budget::RemovalAllowance;
 
 use super::ServiceHandler;
-use super::degraded::{LastKnown, LocalCall};
-use super::lease_outbox::LeaseOutbox;
+use super::degraded::{LocalCall, UNAWAITED};
+use super::lease_outbox::{ConfirmedWrite, LeaseOutbox};
 use crate::data::Data;
 use crate::leases::{KnownDate, LeaseAttempt, LeaseResult};
 use crate::limits;
 use crate::session::core_message::{BarrierResult, CoreMessage, ToHome, ToSocket};
 
-/// Marks a heartbeat whose response nothing waits for.
-const UNAWAITED: Token = Token(0);
-
 /// The calls in progress on the services whose home is this core. Each core that reads them has at most `LEASE_CALLS_MAX`.
 #[derive(Debug, Default)]
 pub(super) struct LeaseCalls {
-    /// Those that wait for the dates of this core's shard.
-    arrived: Vec<(Requester, DataInfoId, LeaseAttempt)>,
-    /// Each kind has one timeout, so the first of each is the next to time out.
-    writes: BTreeMap<Token, PendingCall>,
-    heartbeats: BTreeMap<Token, PendingCall>,
+    /// Those that wait for the dates of this core's shard, each with the core that has read it and the number of its barrier.
+    pub(super) arrived: Vec<(CoreId, u32, LeaseAttempt)>,
+    /// The writes, and the heartbeats. Each kind has one timeout, so the first of each is the next to time out.
+    pending: [BTreeMap<Token, PendingCall>; 2],
+    last_token: u64,
     pub(super) outbox: LeaseOutbox,
     /// The dates that owners have sent in responses and announcements.
     dates: BTreeMap<Slot, KnownDate>,
-    /// The latest heartbeat that has timed out.
+    /// The latest call that has timed out.
     timed_out: u64,
     /// An owner has answered such a heartbeat, so it is slow and not dead.
     pub(super) has_late_response: bool,
 }
 
-/// The core that has read a call, and the number of its barrier.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Requester {
-    pub(super) core: CoreId,
-    pub(super) number: u32,
-}
-
 #[derive(Debug)]
 struct PendingCall {
-    requester: Requester,
-    service: DataInfoId,
+    core: CoreId,
+    number: u32,
     call: Arc<LeaseCall>,
     ticket: LeaseDate,
     until: Instant,
@@ -63,243 +51,191 @@ struct PendingCall {
 }
 
 impl LeaseCalls {
-    pub(super) fn new(allowance: RemovalAllowance) -> Self {
-        Self { outbox: LeaseOutbox::new(allowance), ..Self::default() }
-    }
-
-    pub(super) fn on_arrival(
-        &mut self,
-        from: Requester,
-        service: DataInfoId,
-        attempt: LeaseAttempt,
-    ) {
-        self.arrived.push((from, service, attempt));
-    }
-
-    pub(super) fn has_arrivals(&self) -> bool {
-        !self.arrived.is_empty()
-    }
-
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        let first = |calls: &BTreeMap<Token, PendingCall>| calls.values().next().map(|it| it.until);
-        earliest([first(&self.writes), first(&self.heartbeats), self.outbox.next_timeout()])
+        let firsts = self.pending.iter().filter_map(|calls| Some(calls.values().next()?.until));
+        firsts.chain(self.outbox.next_timeout()).min()
+    }
+
+    fn take(&mut self, token: Token) -> Option<PendingCall> {
+        self.pending.iter_mut().find_map(|calls| calls.remove(&token))
     }
 }
 
-impl PendingCall {
-    fn message(&self, token: Token) -> ToData {
-        ToData::Lease {
-            data_info_id: self.service.clone(),
-            token,
-            call: Arc::clone(&self.call),
-            standing: Standing::Waiting { ticket: self.ticket },
-        }
-    }
+fn waiting(token: Token, call: Arc<LeaseCall>, ticket: LeaseDate) -> ToData {
+    ToData::Lease { token, call, standing: Standing::Waiting { ticket } }
 }
 
 impl ServiceHandler<'_> {
     /// Gives the calls that have arrived their tickets, and passes them on.
     pub(in crate::session) fn serve_lease_calls(&mut self, shard: &Data) {
-        for (requester, service, attempt) in std::mem::take(&mut self.side.leases.arrived) {
+        for (core, number, attempt) in std::mem::take(&mut self.side.leases.arrived) {
             let LeaseAttempt { call, read_ms, ticket } = attempt;
-            let ticket = ticket.unwrap_or_else(|| {
-                let (identity, is_cluster) = (&self.context.identity, self.side.cluster.is_some());
-                let slot = identity.slot(&service);
-                let start =
-                    if is_cluster { *identity.slot_count().hashes(slot).start() } else { 0 };
-                let received = self.side.leases.dates.get(&slot).copied().unwrap_or_default();
-                let ticket = |known: KnownDate| known.ticket(self.now.wall_ms, read_ms);
-                ticket(shard.lease_date(start)).max(ticket(received))
-            });
-            let timeout = match call.action.is_heartbeat() {
-                true => limits::LEASE_LAG_MIN,
-                false => limits::REGISTRATION_RESPONSE_TIMEOUT,
+            let ticket = ticket.unwrap_or_else(|| self.ticket(&call.service, read_ms, shard));
+            let until = match call.action.is_heartbeat() {
+                true => self.now.monotonic + limits::LEASE_LAG_MIN,
+                false => self.now.monotonic + limits::REGISTRATION_RESPONSE_TIMEOUT,
             };
-            let until = self.now.monotonic + timeout;
-            self.start_lease_call(
-                PendingCall { requester, service, call, ticket, until, held_as: None },
-                shard,
-            );
+            let pending = PendingCall { core, number, call, ticket, until, held_as: None };
+            self.start_lease_call(pending, shard);
         }
+    }
+
+    fn ticket(&self, service: &DataInfoId, read_ms: u64, shard: &Data) -> LeaseDate {
+        let (slot, slots) =
+            (self.context.identity.slot(service), self.context.identity.slot_count());
+        let start = self.side.cluster.as_ref().map_or(0, |_| *slots.hashes(slot).start());
+        let received = self.side.leases.dates.get(&slot).copied().unwrap_or_default();
+        let ticket = |known: KnownDate| known.ticket(self.now.wall_ms, read_ms);
+        ticket(shard.lease_date(start)).max(ticket(received))
     }
 
     fn start_lease_call(&mut self, mut pending: PendingCall, shard: &Data) {
-        let call = &pending.call;
+        let (call, ticket) = (Arc::clone(&pending.call), pending.ticket);
+        let is_heartbeat = call.action.is_heartbeat();
         if call.action != LeaseAction::End
-            && !self.context.is_allowed(RegistrationSide::Publisher, call.peer.ip(), "")
+            && !self.context.is_allowed(RegistrationSide::Publisher, call.caller.peer.ip(), "")
         {
             // A blocked client gets no error, which would only make it try again.
-            let outcome =
-                if call.action.is_heartbeat() { LeaseOutcome::Stale } else { LeaseOutcome::Added };
-            return self.decide(&pending, outcome);
+            let outcome = if is_heartbeat { LeaseOutcome::Stale } else { LeaseOutcome::Added };
+            return self.answer_lease(&pending, LeaseResult::Decided(outcome, ticket));
         }
-        let token = self.side.leases.outbox.next_token();
-        if !self.side.degraded.slots.contains(&pending.service) {
-            self.send_to_owner(pending.message(token));
+        self.side.leases.last_token += 1;
+        let token = Token(self.side.leases.last_token);
+        if !self.side.degraded.slots.contains(&call.service) {
+            self.send_to_owner(waiting(token, call, ticket));
         } else {
-            let (outcome, is_held) = self.serve_isolated(token, &pending, shard);
-            if !is_held {
-                return self.decide(&pending, outcome);
+            if is_heartbeat {
+                // The owner may not know yet that its slot is blocked.
+                let light = call.with_action(LeaseAction::Heartbeat(None));
+                self.send_to_owner(waiting(UNAWAITED, light, ticket));
             }
-            pending.held_as = Some(outcome);
+            let (side, service) = (&mut *self.side, &call.service);
+            let shown = side.interests.shown(service).map(|it| &it.publishers);
+            let list = shown.or(shard.datum(service).map(|it| it.publishers()));
+            let has_all =
+                shard.has_whole_slot(service) || side.interests.version(service).is_some();
+            let is_whole = has_all && !self.context.is_cut_off;
+            let local = LocalCall { token, call: &call, ticket, list, is_whole };
+            match side.degraded.on_lease_call(self.now, local) {
+                Ok(held_as) => pending.held_as = Some(held_as),
+                Err(it) => return self.answer_lease(&pending, LeaseResult::Decided(it, ticket)),
+            }
         }
-        let leases = &mut self.side.leases;
-        match pending.call.action.is_heartbeat() {
-            true => leases.heartbeats.insert(token, pending),
-            false => leases.writes.insert(token, pending),
-        };
-    }
-
-    /// Applies a call to the degraded list of its service. Returns its outcome, and whether it is a write that this node holds.
-    fn serve_isolated(
-        &mut self,
-        token: Token,
-        pending: &PendingCall,
-        shard: &Data,
-    ) -> (LeaseOutcome, bool) {
-        let PendingCall { service, call, ticket, .. } = pending;
-        if call.action.is_heartbeat() {
-            // The owner may not know yet that its slot is blocked.
-            let light =
-                LeaseCall { action: LeaseAction::Heartbeat(None), ..LeaseCall::clone(call) };
-            let (call, standing) = (Arc::new(light), Standing::Waiting { ticket: *ticket });
-            let data_info_id = service.clone();
-            self.send_to_owner(ToData::Lease { data_info_id, token: UNAWAITED, call, standing });
-        }
-        let side = &mut *self.side;
-        if !side.leases.outbox.can_hold(service, call) {
-            let reason =
-                "this node is isolated, and has no room for more changes; use another node";
-            let refusal = Refusal::new(RefusalKind::Unavailable, reason);
-            return (LeaseOutcome::Refused(Box::new(refusal)), false);
-        }
-        let shown = side.interests.shown(service);
-        let last_known = LastKnown {
-            list: shown.map(|it| &it.publishers).or(shard.datum(service).map(|it| it.publishers())),
-            is_whole: shard.has_whole_slot(service) || side.interests.version(service).is_some(),
-            is_cut_off: self.context.is_cut_off,
-        };
-        let local = LocalCall { token, call, ticket: *ticket };
-        side.degraded.on_lease_call(self.now, service, local, last_known, &mut side.leases.outbox)
+        self.side.leases.pending[usize::from(is_heartbeat)].insert(token, pending);
     }
 
     /// Answers the held writes that the degraded lists show, and refuses those that had no room.
     pub(super) fn answer_visible_leases(&mut self) {
         for (token, refusal) in std::mem::take(&mut self.side.degraded.visible_leases) {
-            // An owner that is reachable answers the next read itself.
-            if let Some(message) = self.side.leases.outbox.held_message(self.now.monotonic, token) {
-                self.send_to_owner(message);
-            }
-            let leases = &mut self.side.leases;
-            let pending = leases.writes.remove(&token).or_else(|| leases.heartbeats.remove(&token));
-            if let Some(mut pending) = pending
+            if let Some(mut pending) = self.side.leases.take(token)
                 && let Some(outcome) = refusal.map(LeaseOutcome::NoRoom).or(pending.held_as.take())
             {
                 self.context.options.writes.on_write();
-                self.decide(&pending, outcome);
+                self.answer_lease(&pending, LeaseResult::Decided(outcome, pending.ticket));
             }
         }
     }
 
     pub(super) fn on_lease_done(&mut self, token: Token, response: LeaseResponse) {
-        let LeaseResponse { outcome, date, version } = response;
+        let LeaseResponse { outcome, date, version, held } = response;
         let (now, leases) = (self.now, &mut self.side.leases);
-        let held = leases.outbox.release(token);
-        if let Some((service, call)) = &held {
-            self.side.degraded.on_lease_applied(service, call, version);
+        if let Some(call) = &held {
+            self.side.degraded.on_lease_applied(token, call, version);
         }
-        let Some(pending) =
-            leases.heartbeats.remove(&token).or_else(|| leases.writes.remove(&token))
-        else {
-            leases.has_late_response |=
-                outcome.is_renewal() && held.is_none() && (1..=leases.timed_out).contains(&token.0);
+        let Some(pending) = leases.take(token) else {
+            let is_late = held.is_none() && (1..=leases.timed_out).contains(&token.0);
+            leases.has_late_response |= is_late && matches!(outcome, LeaseOutcome::Renewed { .. });
             return;
         };
+        let (call, service) = (&pending.call, &pending.call.service);
         let is_write = match outcome {
             LeaseOutcome::Added | LeaseOutcome::Changed | LeaseOutcome::Unchanged => true,
-            _ => pending.call.action == LeaseAction::End && outcome != LeaseOutcome::Stale,
+            _ => call.action == LeaseAction::End && outcome != LeaseOutcome::Stale,
         };
         if self.side.cluster.is_some() {
-            let slot = self.context.identity.slot(&pending.service);
-            leases.dates.entry(slot).or_default().raise(now.wall_ms, date);
+            leases
+                .dates
+                .entry(self.context.identity.slot(service))
+                .or_default()
+                .raise(now.wall_ms, date);
             if is_write && held.is_none() {
-                let write = (pending.service.clone(), Arc::clone(&pending.call));
-                leases.outbox.on_confirmed(now.monotonic, write, date, version);
+                // Bounded by its allowance.
+                leases.outbox.push(ConfirmedWrite {
+                    call: call.clone(),
+                    date,
+                    version,
+                    at: now.monotonic,
+                });
             }
         }
         if is_write && outcome != LeaseOutcome::Unchanged {
             self.context.options.writes.on_write();
-            self.side.copy_reads.on_write(&pending.service);
-            self.note_written(&pending.service);
+            self.side.copy_reads.on_write(service);
+            self.note_written(service);
         }
-        self.answer_lease(pending.requester, LeaseResult::Decided(outcome, date));
+        self.answer_lease(&pending, LeaseResult::Decided(outcome, date));
     }
 
     /// Takes an owner's announcement, and passes the dates of other cores' slots on.
     pub(super) fn on_lease_dates(&mut self, dates: Vec<(Slot, LeaseDate)>) {
-        let mut of_others = BTreeMap::<CoreId, Vec<_>>::new();
-        let count = self.context.identity.slot_count().get();
-        for (slot, date) in dates.into_iter().filter(|(slot, _)| slot.0 < count) {
-            let core = slot.core(self.context.identity.cores);
-            if self.context.is_local(core) {
-                self.side.leases.dates.entry(slot).or_default().raise(self.now.wall_ms, date);
-            } else {
-                of_others.entry(core).or_default().push((slot, date));
+        let (identity, mut of_others) = (&self.context.identity, BTreeMap::<_, Vec<_>>::new());
+        for (slot, date) in dates.into_iter().filter(|it| it.0.0 < identity.slot_count().get()) {
+            match slot.core(identity.cores) {
+                core if !self.context.is_local(core) => {
+                    of_others.entry(core).or_default().push((slot, date))
+                }
+                _ => self.side.leases.dates.entry(slot).or_default().raise(self.now.wall_ms, date),
             }
         }
         for (core, dates) in of_others {
-            self.context.send_to_core(
-                core,
-                CoreMessage::ToHome(ToHome::LeaseDates(dates)),
-                self.out,
-            );
+            let message = CoreMessage::ToHome(ToHome::LeaseDates(dates));
+            self.context.send_to_core(core, message, self.out);
         }
     }
 
     /// Sends the held writes and the unanswered calls of these slots again, each with the ticket that it had.
     pub(super) fn repeat_lease_calls(&mut self, slots: &BTreeSet<Slot>) {
         let (side, identity) = (&*self.side, &self.context.identity);
-        let is_selected = |service: &DataInfoId| {
+        let held =
+            side.degraded.held_writes(self.now.monotonic).map(|(token, it)| it.into_request(token));
+        let pending = side.leases.pending.iter().flatten().filter(|(_, it)| it.held_as.is_none());
+        let pending = pending.map(|(&token, it)| waiting(token, Arc::clone(&it.call), it.ticket));
+        let messages = held.chain(pending).filter(|it| {
+            let service = it.data_info_id();
             slots.contains(&identity.slot(service)) && !side.degraded.slots.contains(service)
-        };
-        let mut messages = side.leases.outbox.held_messages(self.now.monotonic, is_selected);
-        let pending = side.leases.writes.iter().chain(&side.leases.heartbeats);
-        let pending = pending.filter(|(_, it)| it.held_as.is_none() && is_selected(&it.service));
-        messages.extend(pending.map(|(&token, pending)| pending.message(token)));
-        messages.into_iter().for_each(|message| self.send_to_owner(message));
+        });
+        Vec::from_iter(messages).into_iter().for_each(|message| self.send_to_owner(message));
     }
 
-    /// Returns the writes that wait for a slot which has become degraded. Only their own cores know whether the clients still wait.
-    pub(super) fn interrupt_lease_writes(&mut self) {
-        let (writes, slots) = (&mut self.side.leases.writes, &self.side.degraded.slots);
+    /// Shows the confirmed writes of slots that have become degraded, and returns those that wait. Only their own cores know
+    /// whether the clients still wait.
+    pub(super) fn isolate_leases(&mut self, slots: &BTreeSet<Slot>) {
+        let (side, identity) = (&mut *self.side, &self.context.identity);
+        let is_selected = |call: &LeaseCall| slots.contains(&identity.slot(&call.service));
+        for write in side.leases.outbox.writes.iter().filter(|it| is_selected(&it.call)) {
+            side.degraded.schedule(&write.call.service).leases.on_confirmed(self.now, write);
+        }
+        let [writes, _] = &mut side.leases.pending;
         let interrupted =
-            writes.extract_if(.., |_, it| it.held_as.is_none() && slots.contains(&it.service));
+            writes.extract_if(.., |_, it| it.held_as.is_none() && is_selected(&it.call));
         for (_, pending) in Vec::from_iter(interrupted) {
-            self.answer_lease(pending.requester, LeaseResult::Interrupted(pending.ticket));
+            self.answer_lease(&pending, LeaseResult::Interrupted(pending.ticket));
         }
     }
 
     pub(super) fn handle_lease_timeouts(&mut self) {
         let now = self.now.monotonic;
         self.side.leases.outbox.expire(now, self.context.is_isolated);
-        let pop_overdue = |calls: &mut BTreeMap<Token, PendingCall>| {
+        while let Some((token, pending)) = self.side.leases.pending.iter_mut().find_map(|calls| {
             Some(calls.first_entry().filter(|first| first.get().until <= now)?.remove_entry())
-        };
-        while let Some((_, pending)) = pop_overdue(&mut self.side.leases.writes) {
-            self.answer_lease(pending.requester, LeaseResult::Unanswered);
-        }
-        while let Some((token, pending)) = pop_overdue(&mut self.side.leases.heartbeats) {
-            self.side.leases.timed_out = token.0;
-            self.answer_lease(pending.requester, LeaseResult::Unanswered);
+        }) {
+            self.side.leases.timed_out = self.side.leases.timed_out.max(token.0);
+            self.answer_lease(&pending, LeaseResult::Unanswered);
         }
     }
 
-    fn decide(&mut self, pending: &PendingCall, outcome: LeaseOutcome) {
-        self.answer_lease(pending.requester, LeaseResult::Decided(outcome, pending.ticket));
-    }
-
-    fn answer_lease(&mut self, Requester { core, number }: Requester, result: LeaseResult) {
+    fn answer_lease(&mut self, to: &PendingCall, result: LeaseResult) {
         let result = BarrierResult::Lease(Box::new(result));
-        self.send_to_socket(core, ToSocket::BarrierPassed { number, result });
+        self.send_to_socket(to.core, ToSocket::BarrierPassed { number: to.number, result });
     }
 }

@@ -2,19 +2,15 @@
 
 use std::sync::Arc;
 
-use rollcall_cluster::exchange::ToData;
-use rollcall_cluster::lease::{LeaseDate, Standing};
-use rollcall_protocol::machine::Now;
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::{DataInfoId, Name};
 use rollcall_protocol::model::publisher::Publisher;
 
+use super::degraded::DegradedMode;
 use super::interests::Interests;
-use super::lease_outbox::LeaseOutbox;
 use super::pinned::PinnedLists;
 use super::registrations::SessionRegistrations;
 use super::service_index::merged;
-use crate::leases::{ClaimOrigin, claim_for};
 use crate::limits;
 use crate::query::topic::{Projection, TopicKey};
 use crate::query::{
@@ -27,7 +23,7 @@ pub(crate) struct ServiceQueries<'a> {
     pub(super) registrations: &'a SessionRegistrations,
     pub(super) interests: &'a Interests,
     pub(super) pinned: &'a PinnedLists,
-    pub(super) outbox: &'a LeaseOutbox,
+    pub(super) degraded: &'a DegradedMode,
 }
 
 impl<'a> ServiceQueries<'a> {
@@ -72,33 +68,39 @@ impl<'a> ServiceQueries<'a> {
         self.registrations.in_grace_of(clients)
     }
 
-    /// The writes of leases that this node has answered alone, without the first `skipped`. A registration comes with its claim.
-    pub(crate) fn held_leases(
-        &self,
-        now: Now,
-        skipped: usize,
-    ) -> impl Iterator<Item = (DataInfoId, Option<Arc<Publisher>>)> + use<> {
-        let held = self.outbox.held_messages(now.monotonic, |_| true);
-        held.into_iter().skip(skipped).filter_map(move |message| {
-            let ToData::Lease {
-                data_info_id, call, standing: Standing::Held { age_ms, .. }, ..
-            } = message
-            else {
-                return None;
-            };
-            let sent_ms = now.wall_ms.saturating_sub(age_ms.into());
-            let origin = ClaimOrigin { date: LeaseDate::LOWEST, sent_ms, previous: None };
-            let claim = call.action.terms().map(|terms| Arc::new(claim_for(&call, terms, origin)));
-            Some((data_info_id, claim))
-        })
-    }
-
     /// Whether a client of this node publishes a service or subscribes to it.
     pub(crate) fn is_in_use(&self, id: &DataInfoId) -> bool {
         self.registrations.count_of(id) > 0 || self.has_subscribers(id)
     }
 
+    /// The pages of the leases that this node has accepted while it was isolated follow those of its connections.
     fn publishers(&self, of: &Selection, after: &PageCursor) -> ResultPage<SharedPublisher> {
+        let mut held = self.degraded.held_claims();
+        let &PageCursor::Position { position: start, .. } = after else {
+            let ResultPage { rows, next } = self.connected_publishers(of, after);
+            return ResultPage {
+                rows,
+                next: next.or_else(|| held.next().map(|_| PageCursor::at(0))),
+            };
+        };
+        let mut page = PageBuilder::default();
+        for (position, (service, claim)) in (0..).zip(held).skip(start as usize) {
+            if page.is_full() {
+                return page.finish(Some(PageCursor::at(position)));
+            }
+            page.count_scanned();
+            if !matches!(of, Selection::DataInfoId(wanted) if wanted != service) {
+                page.add_selected(of, service, claim);
+            }
+        }
+        page.finish(None)
+    }
+
+    fn connected_publishers(
+        &self,
+        of: &Selection,
+        after: &PageCursor,
+    ) -> ResultPage<SharedPublisher> {
         let (first, start) = resume_point(after);
         let mut page = PageBuilder::default();
         if let Selection::DataInfoId(service) = of {

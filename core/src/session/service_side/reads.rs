@@ -18,7 +18,6 @@ use rollcall_protocol::model::version::DatumVersion;
 
 use super::ServiceHandler;
 use super::interests::WaitingRead;
-use super::leases::Requester;
 use super::list_source::{ListSource, QueryStage};
 use crate::data::Data;
 use crate::limits;
@@ -135,7 +134,7 @@ impl ServiceHandler<'_> {
                 return self.on_lookup(Lookup { core, number, service, list });
             }
             BarrierKind::Lease(attempt) => {
-                return self.side.leases.on_arrival(Requester { core, number }, service, *attempt);
+                return self.side.leases.arrived.push((core, number, *attempt));
             }
             _ if !self.side.interests.is_watched(&service) => Some(DatumVersion::UNKNOWN),
             // A degraded list shows a change before its client is answered.

@@ -72,6 +72,8 @@ pub(in crate::session) struct ServiceSide {
 
 impl ServiceSide {
     pub(in crate::session) fn new(cores: u16, seed: Seed, options: &SessionOptions) -> Self {
+        let mut leases = LeaseCalls::default();
+        leases.outbox.allowance = RemovalAllowance::new(&options.memory);
         Self {
             registrations: SessionRegistrations::new(seed, options),
             recorded_batches: RecordedBatches::new(),
@@ -86,7 +88,7 @@ impl ServiceSide {
             refreshes: Refreshes::default(),
             reads: Reads::default(),
             copy_reads: CopyReads::default(),
-            leases: LeaseCalls::new(RemovalAllowance::new(&options.memory)),
+            leases,
             pinned: PinnedLists::default(),
             credit_owed: vec![0; usize::from(cores)],
             owes_credit: false,
@@ -111,7 +113,7 @@ impl ServiceSide {
             registrations: &self.registrations,
             interests: &self.interests,
             pinned: &self.pinned,
-            outbox: &self.leases.outbox,
+            degraded: &self.degraded,
         }
     }
 
@@ -249,7 +251,7 @@ impl ServiceSide {
 
     #[inline]
     pub(in crate::session) fn has_lease_arrivals(&self) -> bool {
-        self.leases.has_arrivals()
+        !self.leases.arrived.is_empty()
     }
 
     pub(in crate::session) fn take_lease_lag(&mut self) -> bool {
@@ -333,7 +335,7 @@ impl ServiceSide {
         if let Some(cluster) = &self.cluster {
             remote_share = cluster.remote_share(node);
             cluster.set_gauges(stats);
-            stats.memory_removals += self.leases.outbox.bytes() as u64;
+            stats.memory_removals += self.leases.outbox.bytes as u64;
         }
         // The records of services that this node owns are shared with its shard, which counts them.
         let unshared = |bytes: usize| (bytes as f64 * remote_share) as u64;

@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell, RefMut};
 use rollcall_admin::operations::audit::{audit_change, audited_name};
 use rollcall_admin::operations::{overrides, settings};
 use rollcall_base::messages::PersistentRequest;
+use rollcall_core::access::Principal;
 use rollcall_core::persistent::{Author, PersistentEditor, PersistentUpdate, PersistentWrite};
 use rollcall_meta_core::auth::Proof;
 use rollcall_meta_core::auth::closed::is_closed;
@@ -23,12 +24,11 @@ impl Control {
     /// Commits a change. An operator's is audited if it can affect what other keys have stored.
     pub(super) async fn store(&self, request: PersistentRequest) -> Result<(), Refusal> {
         // What is stored belongs to the key, and outlasts a change of its secret.
-        let mut caller = request.caller.clone();
-        caller.set_proofs([Proof::Lasting; 2]);
+        let lasting = |it: &Principal| it.clone().with_proof(Proof::Lasting);
         let write = PersistentWrite {
             author: Author {
-                principal: caller.principal,
-                login: caller.login,
+                principal: request.caller.principal.as_ref().map(lasting),
+                login: request.caller.login.as_deref().map(lasting).map(Into::into),
                 is_operator: request.caller.is_operator,
                 local_to: request.is_local.then(|| self.node_id()),
             },

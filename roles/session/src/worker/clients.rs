@@ -54,7 +54,7 @@ impl ClientIo for CoreIo {
         if let Some(revoked) = self.frontends.revocations.take() {
             let now = self.now();
             let data = self.engine_mut().data_mut();
-            data.end_leases_of_certificates(now, move |name| revoked.contains(name));
+            data.end_leases_of_certificates(now, Box::new(move |name| revoked.contains(name)));
             has_input = true;
         }
         if unread_for >= limits::ADMISSION_TURN_WHEN_BEHIND {

@@ -8,8 +8,8 @@ use super::{envelope, kind};
 use crate::deadlines::TimeLeft;
 use crate::exchange::{DatumChange, Denial, OwnerLimit, ToData, ToSession, Token};
 use crate::lease::{
-    LeaseAction, LeaseCall, LeaseCaller, LeaseDate, LeaseTerms, LeaseTimers, ReplicatedLease,
-    SlotDates, Standing, StoredWrite,
+    LeaseAction, LeaseCall, LeaseDate, LeaseTerms, LeaseTimers, ReplicatedLease, SlotDates,
+    Standing, StoredWrite,
 };
 use crate::limits;
 use crate::peer_message::samples::{decode_frame, encode_frame, message, publisher, service};
@@ -22,11 +22,13 @@ use crate::replication::{
 use crate::resync::{Resync, VisibleList};
 use crate::slots::{Epoch, Slot, TableVersion};
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::caller::{Caller, Principal, Protocol};
 use rollcall_protocol::model::lifetime::HeartbeatDigest;
 use rollcall_protocol::model::lifetime::Registered;
 use rollcall_protocol::model::names::{
     ConnectId, CoreId, DataInfoId, Incarnation, NodeId, RegisterId, mix,
 };
+use rollcall_protocol::model::proof::Proof;
 use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_protocol::model::version::DatumVersion;
 
@@ -122,10 +124,16 @@ impl Generator {
         }
     }
 
+    fn caller(&mut self) -> Caller {
+        let key = Principal::key("shop", self.number()).with_proof(Proof::Secret(self.number()));
+        let caller = Caller::new(Some(key.clone()), self.publisher().address.into(), Protocol::V1);
+        Caller { login: (self.below(2) == 0).then(|| Arc::new(key)), ..caller }
+    }
+
     fn lease(&mut self) -> Box<ReplicatedLease> {
         Box::new(ReplicatedLease {
             earlier: vec![HeartbeatDigest::UNKNOWN],
-            caller: (self.below(2) == 0).then(LeaseCaller::default),
+            caller: (self.below(2) == 0).then(|| self.caller()),
             timers: self.timers(),
             is_healthy: self.below(2) == 0,
             left: TimeLeft::until(Instant(self.below(1 << 40)), Instant(0)),
@@ -133,21 +141,21 @@ impl Generator {
     }
 
     fn stored_write(&mut self) -> StoredWrite {
-        let Publisher { register_id, address, boxes, zone, .. } = (*self.publisher()).clone();
+        let Publisher { register_id, boxes, zone, .. } = (*self.publisher()).clone();
         let terms = LeaseTerms { boxes, zone, timers: self.timers(), is_healthy: true };
         let call = Arc::new(LeaseCall {
             id: register_id,
             unscoped_id: (self.below(2) == 0).then(|| self.id()),
-            caller: LeaseCaller::default(),
-            peer: address.into(),
+            service: self.service(),
+            caller: self.caller(),
             action: if self.below(2) == 0 { LeaseAction::Put(terms) } else { LeaseAction::End },
         });
-        let (date, age_ms) = (LeaseDate(self.number()), self.number() as u32);
+        let (date, age) = (LeaseDate(self.number()), Duration::from_millis(self.number()));
         let standing = match self.below(2) {
-            0 => Standing::Held { ticket: date, age_ms, held_for_ms: age_ms },
-            _ => Standing::Confirmed { date, version: self.version(), age_ms },
+            0 => Standing::Held { ticket: date, age, held_for: age },
+            _ => Standing::Confirmed { date, version: self.version(), age },
         };
-        StoredWrite { service: self.service(), call, standing }
+        StoredWrite { call, standing }
     }
 
     fn entry(&mut self) -> ReplicationEntry {
@@ -247,9 +255,9 @@ impl Generator {
             ),
             7 => PeerPayload::Sealed { position: to },
             8 => {
-                let StoredWrite { service: data_info_id, call, standing } = self.stored_write();
+                let StoredWrite { call, standing } = self.stored_write();
                 let token = Token(self.number());
-                PeerPayload::ToData(ToData::Lease { data_info_id, token, call, standing })
+                PeerPayload::ToData(ToData::Lease { token, call, standing })
             }
             9 => PeerPayload::LeaseDates(
                 self.list(|it| (Slot(it.number() as u16), LeaseDate(it.number()))),
@@ -298,7 +306,7 @@ fn the_layout_never_changes() {
 
     let frame = encode_frame(&mut PeerEncoder::default(), &messages);
 
-    assert_eq!((frame.len(), crc32fast::hash(&frame)), (300_585, 2_000_940_342));
+    assert_eq!((frame.len(), crc32fast::hash(&frame)), (319_456, 2_158_194_304));
 }
 
 #[test]

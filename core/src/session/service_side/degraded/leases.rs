@@ -1,4 +1,4 @@
-//! The leases of a degraded list whose clients have sent requests to this node.
+//! The leases of a degraded list whose clients have sent requests to this node, and the writes that it *holds* for their owner.
 //!
 //! The node cannot know whether another one gets a client's renewals. It therefore times these leases only while it is the only
 //! session node that runs, and never times the others.
@@ -6,17 +6,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use rollcall_cluster::exchange::Token;
-use rollcall_cluster::lease::{LeaseAction, LeaseCall, LeaseDate, LeaseOutcome, LeaseTimers};
+use rollcall_cluster::exchange::{ToData, Token};
+use rollcall_cluster::lease::{
+    LeaseAction, LeaseCall, LeaseDate, LeaseOutcome, LeaseTerms, Standing, StoredWrite,
+};
 use rollcall_protocol::machine::{Instant, Now};
-use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::names::RegisterId;
 use rollcall_protocol::model::publisher::{Holder, Publisher, Publishers};
 use rollcall_protocol::model::version::DatumVersion;
 
 use crate::leases::{
     ClaimOrigin, LeaseKey, claim_for, find_claim, first_timeout, terms_of, with_health,
 };
-use crate::session::service_side::lease_outbox::LeaseOutbox;
+use crate::session::service_side::lease_outbox::ConfirmedWrite;
+
+/// Marks a call that no client waits for.
+pub(in crate::session) const UNAWAITED: Token = Token(0);
 
 /// A call that an isolated node serves.
 #[derive(Clone, Copy)]
@@ -24,16 +29,10 @@ pub(in crate::session) struct LocalCall<'a> {
     pub(in crate::session) token: Token,
     pub(in crate::session) call: &'a Arc<LeaseCall>,
     pub(in crate::session) ticket: LeaseDate,
-}
-
-/// What an isolated node knows of a list.
-#[derive(Clone, Copy)]
-pub(in crate::session) struct LastKnown<'a> {
+    /// The last known list.
     pub(in crate::session) list: Option<&'a Publishers>,
-    /// It had all publishers when the node became isolated.
+    /// It had all publishers when the node became isolated, and no client can have registered behind a partition since.
     pub(in crate::session) is_whole: bool,
-    /// Clients may have registered behind a partition since.
-    pub(in crate::session) is_cut_off: bool,
 }
 
 #[derive(Debug)]
@@ -44,9 +43,8 @@ struct LocalLease {
     /// `None` once it has ended.
     claim: Option<Arc<Publisher>>,
     change: Change,
-    /// The held write, or an earlier one with the same value, has replaced another value.
-    has_replaced: bool,
-    timer: Option<Timer>,
+    /// Its terms, and when its client was last heard here.
+    timer: Option<(LeaseTerms, Instant)>,
 }
 
 /// How a lease differs from the owner's list.
@@ -55,31 +53,23 @@ enum Change {
     None,
     /// Only in its health, which the owner finds out by itself.
     Health,
-    Held,
+    /// By a write that only this node has. It `has_replaced` another value, or repeats a write that has.
+    Held {
+        token: Token,
+        ticket: LeaseDate,
+        at: Instant,
+        has_replaced: bool,
+    },
     /// By a write that the owner's list has from this version on.
     AppliedIn(DatumVersion),
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Timer {
-    timers: LeaseTimers,
-    is_healthy: bool,
-    renewed_at: Instant,
-}
-
-/// The local leases of one service. They are bounded by the held writes, the outbox and the last known list.
+/// The local leases of one service. They are bounded by `LEASE_HELD_BYTES_MAX`, the outbox and the last known list.
 #[derive(Debug, Default)]
-pub(super) struct LocalLeases {
+pub(in crate::session) struct LocalLeases {
     leases: BTreeMap<LeaseKey, LocalLease>,
     /// The writes whose clients are answered after the next rebuild, each with what it has replaced.
     waiting: Vec<(Token, LeaseKey, Option<LocalLease>)>,
-}
-
-impl Timer {
-    /// No timer counts from before this node was alone.
-    fn is_due(self, now: Instant, alone_since: Instant) -> bool {
-        self.renewed_at.max(alone_since) + first_timeout(self.timers, self.is_healthy) <= now
-    }
 }
 
 impl LocalLeases {
@@ -87,147 +77,127 @@ impl LocalLeases {
         self.leases.is_empty()
     }
 
-    /// The key and the claim of the lease that a call names, as subscribers see it here.
+    /// Whether a call adds nothing to the held writes.
+    pub(super) fn has_room_for(&self, call: &LeaseCall) -> bool {
+        let lease = self.leases.get(&LeaseKey::of(&call.id)).filter(|it| it.is_held());
+        lease.is_some_and(|it| call.text_bytes() <= it.call.text_bytes())
+    }
+
+    /// The claim of the lease that a call names, as subscribers see it here.
     fn find(&self, call: &LeaseCall, list: Option<&Publishers>) -> Option<Arc<Publisher>> {
         let find = |id: &RegisterId| match self.leases.get(&LeaseKey::of(id)) {
             Some(lease) if lease.change != Change::None => lease.claim.clone(),
             _ => find_claim(list?, id).cloned(),
         };
-        let keyless =
-            call.unscoped_id.as_ref().filter(|_| !matches!(call.action, LeaseAction::Put(_)));
-        find(&call.id).or_else(|| find(&keyless?.scoped_to(None)))
+        let is_put = matches!(call.action, LeaseAction::Put(_));
+        find(&call.id)
+            .or_else(|| find(&call.unscoped_id.as_ref().filter(|_| !is_put)?.scoped_to(None)))
     }
 
-    /// Returns the outcome of a call, and whether it is a write that is held.
-    pub(super) fn on_call(
+    /// Holds a write, and returns its outcome. The outcome of any other call is the error.
+    pub(super) fn hold(
         &mut self,
         now: Now,
-        service: &DataInfoId,
         local: LocalCall<'_>,
-        last_known: LastKnown<'_>,
-        outbox: &mut LeaseOutbox,
-    ) -> (LeaseOutcome, bool) {
-        let LocalCall { token, call, ticket } = local;
-        let found = self.find(call, last_known.list);
+    ) -> Result<LeaseOutcome, LeaseOutcome> {
+        let LocalCall { token, call, ticket, list, is_whole } = local;
+        let found = self.find(call, list);
         let key = LeaseKey::of(found.as_ref().map_or(&call.id, |claim| &claim.register_id));
-        let is_retry =
-            self.leases.get(&key).is_some_and(|it| it.change == Change::Held && it.has_replaced);
-        let is_absent = last_known.is_whole && !last_known.is_cut_off;
+        let change = self.leases.get(&key).map(|it| it.change);
+        let is_retry = matches!(change, Some(Change::Held { has_replaced: true, .. }));
         let outcome = match (&call.action, &found) {
-            (LeaseAction::Heartbeat(_), Some(claim)) => {
-                outbox.on_heartbeat(now.monotonic, service, call);
-                let interval_ms = self.renew(now.monotonic, local, claim);
-                return (LeaseOutcome::Renewed { interval_ms }, false);
-            }
-            (LeaseAction::Heartbeat(None), None) if is_absent => {
-                return (LeaseOutcome::Unknown, false);
-            }
-            (LeaseAction::Heartbeat(None), None) => return (LeaseOutcome::Stale, false),
-            (LeaseAction::Put(terms), Some(claim)) if claim.boxes == terms.boxes && !is_retry => {
+            (LeaseAction::Heartbeat(_), Some(claim)) => return Err(self.renew(now, local, claim)),
+            (LeaseAction::Heartbeat(None), None) if is_whole => return Err(LeaseOutcome::Unknown),
+            (LeaseAction::Heartbeat(None), None) => return Err(LeaseOutcome::Stale),
+            (LeaseAction::Put(new), Some(it)) if it.boxes == new.boxes && !is_retry => {
                 LeaseOutcome::Unchanged
             }
             (LeaseAction::Put(_), Some(_)) => LeaseOutcome::Changed,
             (LeaseAction::Put(_) | LeaseAction::Heartbeat(Some(_)), None) => LeaseOutcome::Added,
-            (LeaseAction::End | LeaseAction::Expire, None) if is_absent => LeaseOutcome::Unknown,
-            (LeaseAction::End | LeaseAction::Expire, _) => LeaseOutcome::Ended,
+            (_, None) if is_whole => LeaseOutcome::Unknown,
+            _ => LeaseOutcome::Ended,
         };
-        // The owner still has a lease that has ended here. It would take a heartbeat for a renewal of that.
-        let has_ended = self.leases.get(&key).is_some_and(|it| it.change == Change::Held);
-        let call = &match &call.action {
-            LeaseAction::Heartbeat(Some(terms)) if has_ended => {
-                let action = LeaseAction::Put(terms.clone());
-                Arc::new(LeaseCall { action, ..LeaseCall::clone(call) })
-            }
+        let call = match (call.action.terms(), change) {
+            // The owner may still have a lease that has ended here. It would take a heartbeat for a renewal of that.
+            (Some(it), Some(Change::Held { .. })) => call.with_action(LeaseAction::Put(it.clone())),
             _ => Arc::clone(call),
         };
-        let mut lease = LocalLease::new(now, call, found.as_deref(), Change::Held);
-        (lease.ticket, lease.has_replaced) = (ticket, outcome == LeaseOutcome::Changed);
-        lease.timer = call.action.terms().map(|terms| Timer {
-            timers: terms.timers,
-            is_healthy: terms.is_healthy,
-            renewed_at: now.monotonic,
-        });
-        let replaced = self.leases.insert(key.clone(), lease);
-        self.waiting.push((token, key, replaced));
-        outbox.hold(now.monotonic, token, (service.clone(), Arc::clone(call)), ticket);
-        (outcome, true)
+        let (at, has_replaced) = (now.monotonic, outcome == LeaseOutcome::Changed);
+        let held = Change::Held { token, ticket, at, has_replaced };
+        let mut lease = LocalLease::new(now, &call, found.as_deref(), held);
+        (lease.ticket, lease.timer) = (ticket, call.action.terms().map(|it| (it.clone(), at)));
+        self.waiting.push((token, key.clone(), self.leases.insert(key, lease)));
+        Ok(outcome)
     }
 
-    /// Returns the interval of the lease's heartbeats.
-    fn renew(&mut self, now: Instant, local: LocalCall<'_>, claim: &Arc<Publisher>) -> u32 {
-        let lease = self.leases.entry(LeaseKey::of(&claim.register_id)).or_insert(LocalLease {
-            call: Arc::clone(local.call),
-            ticket: local.ticket,
-            claim: None,
-            change: Change::None,
-            has_replaced: false,
-            timer: None,
-        });
-        let terms = terms_of(claim);
+    fn renew(&mut self, now: Now, local: LocalCall<'_>, claim: &Arc<Publisher>) -> LeaseOutcome {
+        let lease = self.leases.entry(LeaseKey::of(&claim.register_id));
+        let lease = lease.or_insert_with(|| LocalLease::new(now, local.call, None, Change::None));
+        let mut terms = terms_of(claim);
         (lease.claim, lease.ticket) = (Some(Arc::clone(claim)), lease.ticket.max(local.ticket));
-        lease.timer = Some(Timer { timers: terms.timers, is_healthy: true, renewed_at: now });
-        if !terms.is_healthy {
+        if !std::mem::replace(&mut terms.is_healthy, true) {
             lease.set_health(true);
         }
-        terms.timers.interval_ms
+        let interval_ms = lease.timer.insert((terms, now.monotonic)).0.timers.interval_ms;
+        LeaseOutcome::Renewed { interval_ms, wants_full: false }
     }
 
     /// Shows a write that an owner has confirmed just before the isolation. The last known list may lack it.
-    pub(super) fn on_confirmed(&mut self, now: Now, call: &Arc<LeaseCall>, version: DatumVersion) {
-        let key = LeaseKey::of(&call.id);
-        if self.leases.get(&key).is_none_or(|lease| lease.change != Change::Held) {
-            self.leases.insert(key, LocalLease::new(now, call, None, Change::AppliedIn(version)));
+    pub(in crate::session) fn on_confirmed(&mut self, now: Now, write: &ConfirmedWrite) {
+        let (key, change) = (LeaseKey::of(&write.call.id), Change::AppliedIn(write.version));
+        let is_held = self.leases.get(&key).is_some_and(LocalLease::is_held);
+        if !is_held && !matches!(write.call.action, LeaseAction::Retime(_)) {
+            self.leases.insert(key, LocalLease::new(now, &write.call, None, change));
         }
     }
 
     /// The owner has decided on a held write.
-    pub(super) fn on_applied(&mut self, call: &Arc<LeaseCall>, version: DatumVersion) {
-        let unscoped = call.unscoped_id.iter().map(|id| id.scoped_to(None));
-        for id in unscoped.chain([call.id.clone()]) {
+    pub(super) fn on_applied(&mut self, token: Token, call: &LeaseCall, version: DatumVersion) {
+        for id in call.unscoped_id.iter().map(|id| id.scoped_to(None)).chain([call.id.clone()]) {
             if let Some(lease) = self.leases.get_mut(&LeaseKey::of(&id))
-                && Arc::ptr_eq(&lease.call, call)
+                && matches!(lease.change, Change::Held { token: held, .. } if held == token)
             {
                 lease.change = Change::AppliedIn(version);
             }
         }
     }
 
+    /// The writes that the owner has yet to get.
+    pub(super) fn held(&self, now: Instant) -> impl Iterator<Item = (Token, StoredWrite)> {
+        self.leases.values().filter_map(move |lease| lease.held(now))
+    }
+
+    pub(super) fn held_claims(&self) -> impl Iterator<Item = &Arc<Publisher>> {
+        self.leases.values().filter(|it| it.is_held()).filter_map(|it| it.claim.as_ref())
+    }
+
     /// Whether the owner's list with this version has the result of all held writes.
     pub(super) fn are_applied_in(&self, version: DatumVersion) -> bool {
-        self.leases.values().all(|lease| match lease.change {
-            Change::None | Change::Health => true,
-            Change::Held => false,
-            Change::AppliedIn(applied) => applied <= version,
-        })
+        let lacks =
+            |it: &LocalLease| matches!(it.change, Change::AppliedIn(later) if version < later);
+        !self.leases.values().any(|it| it.is_held() || lacks(it))
     }
 
-    pub(super) fn has_due(&self, now: Instant, alone_since: Instant) -> bool {
-        self.leases.values().any(|lease| lease.timer.is_some_and(|it| it.is_due(now, alone_since)))
-    }
-
-    /// Marks and removes the leases that are due. The owner learns of a removal, or it would list the lease again.
-    pub(super) fn expire(
-        &mut self,
-        now: Instant,
-        alone_since: Instant,
-        service: &DataInfoId,
-        outbox: &mut LeaseOutbox,
-    ) {
+    /// Marks and removes the leases that are due, and returns whether any was. No timer counts from before this node was alone.
+    pub(super) fn expire(&mut self, now: Instant, alone_since: Instant) -> bool {
+        let mut has_changed = false;
         for lease in self.leases.values_mut() {
-            let Some(timer) = lease.timer.as_mut().filter(|it| it.is_due(now, alone_since)) else {
+            let Some((terms, at)) = &mut lease.timer else {
                 continue;
             };
-            timer.is_healthy = false;
-            if !timer.is_due(now, alone_since) {
+            let (silence, at) = (now.since(alone_since.max(*at)), *at);
+            if silence >= terms.timers.removed_after {
+                // The owner must learn of it, or it would list the lease again.
+                let (token, ticket) = (UNAWAITED, lease.ticket);
+                lease.change = Change::Held { token, ticket, at, has_replaced: false };
+                lease.call = lease.call.with_action(LeaseAction::Expire);
+                (lease.claim, lease.timer, has_changed) = (None, None, true);
+            } else if silence >= first_timeout(terms.timers, terms.is_healthy) {
+                (terms.is_healthy, has_changed) = (false, true);
                 lease.set_health(false);
-                continue;
             }
-            let (action, renewed_at) = (LeaseAction::Expire, timer.renewed_at);
-            lease.call = Arc::new(LeaseCall { action, ..LeaseCall::clone(&lease.call) });
-            (lease.claim, lease.timer, lease.change) = (None, None, Change::Held);
-            let (token, write) = (outbox.next_token(), (service.clone(), Arc::clone(&lease.call)));
-            outbox.hold(renewed_at, token, write, lease.ticket);
         }
+        has_changed
     }
 
     /// Forgets the writes that the last known list has.
@@ -240,17 +210,13 @@ impl LocalLeases {
         });
     }
 
-    /// Whether a publisher of the last known list has changed here.
+    /// Whether a publisher of the last known list has changed here. A claim with the same id takes its place if there is room.
     pub(super) fn replaces(&self, listed: &Publisher) -> bool {
-        if self.leases.is_empty() || listed.holder != Holder::LEASE && !listed.awaits_client() {
-            return false;
-        }
-        let lease = self.leases.get(&LeaseKey::of(&listed.register_id));
-        // A claim with the same id takes its place, if there is room for that.
-        lease.is_some_and(|lease| {
-            lease.change != Change::None
-                && lease.claim.as_ref().is_none_or(|claim| claim.register_id != listed.register_id)
-        })
+        let (id, is_lease) =
+            (&listed.register_id, listed.holder == Holder::LEASE || listed.awaits_client());
+        let lease = (is_lease && !self.is_empty()).then(|| self.leases.get(&LeaseKey::of(id)));
+        let changed = lease.flatten().filter(|it| it.change != Change::None);
+        changed.is_some_and(|it| it.claim.as_ref().is_none_or(|claim| claim.register_id != *id))
     }
 
     /// The claims that the last known list lacks.
@@ -260,33 +226,25 @@ impl LocalLeases {
     }
 
     /// Takes the writes that a rebuilt list has decided on, each with whether it had room. The others are undone.
+    /// `send` gets the accepted ones, because an owner that is reachable answers the next read itself.
     pub(super) fn take_waiting(
         &mut self,
         now: Instant,
-        service: &DataInfoId,
         omitted: &BTreeSet<RegisterId>,
-        outbox: &mut LeaseOutbox,
+        mut send: impl FnMut(ToData),
     ) -> Vec<(Token, bool)> {
-        let (mut decided, mut undone) = (Vec::new(), BTreeMap::new());
-        for (token, key, replaced) in std::mem::take(&mut self.waiting) {
-            let claim = self.leases.get(&key).and_then(|lease| lease.claim.as_ref());
+        let decided = Vec::from_iter(self.waiting.iter().map(|(token, key, _)| {
+            let lease = self.leases.get(key);
+            let claim = lease.and_then(|lease| lease.claim.as_ref());
             let has_room = claim.is_none_or(|claim| !omitted.contains(&claim.register_id));
-            if !has_room {
-                outbox.release(token);
-                undone.entry(key).or_insert(replaced);
-            }
-            decided.push((token, has_room));
-        }
-        for (key, replaced) in undone {
+            let held = lease.and_then(|it| it.held(now)).filter(|it| has_room && it.0 == *token);
+            held.into_iter().for_each(|(token, write)| send(write.into_request(token)));
+            (*token, has_room)
+        }));
+        let waiting = std::mem::take(&mut self.waiting).into_iter().zip(&decided);
+        for ((_, key, replaced), _) in waiting.rev().filter(|(_, (_, has_room))| !has_room) {
             self.leases.remove(&key);
-            if let Some(lease) = replaced {
-                if lease.change == Change::Held {
-                    let write = (service.clone(), Arc::clone(&lease.call));
-                    let token = outbox.next_token();
-                    outbox.hold(now, token, write, lease.ticket);
-                }
-                self.leases.insert(key, lease);
-            }
+            self.leases.extend(replaced.map(|lease| (key, lease)));
         }
         decided
     }
@@ -296,13 +254,25 @@ impl LocalLease {
     fn new(now: Now, call: &Arc<LeaseCall>, previous: Option<&Publisher>, change: Change) -> Self {
         let origin = ClaimOrigin { date: LeaseDate::LOWEST, sent_ms: now.wall_ms, previous };
         let claim = call.action.terms().map(|terms| Arc::new(claim_for(call, terms, origin)));
-        let (call, ticket) = (Arc::clone(call), LeaseDate::LOWEST);
-        Self { call, ticket, claim, change, has_replaced: false, timer: None }
+        Self { call: Arc::clone(call), ticket: LeaseDate::LOWEST, claim, change, timer: None }
+    }
+
+    fn is_held(&self) -> bool {
+        matches!(self.change, Change::Held { .. })
+    }
+
+    fn held(&self, now: Instant) -> Option<(Token, StoredWrite)> {
+        let Change::Held { token, ticket, at, .. } = self.change else {
+            return None;
+        };
+        let age = now.since(self.timer.as_ref().map_or(at, |&(_, renewed_at)| renewed_at));
+        let standing = Standing::Held { ticket, age, held_for: now.since(at) };
+        Some((token, StoredWrite { call: Arc::clone(&self.call), standing }))
     }
 
     fn set_health(&mut self, is_healthy: bool) {
         self.claim = self.claim.take().map(|claim| Arc::new(with_health(&claim, is_healthy)));
-        if self.change != Change::Held {
+        if !self.is_held() {
             self.change = Change::Health;
         }
     }

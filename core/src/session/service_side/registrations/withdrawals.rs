@@ -52,12 +52,7 @@ impl SessionRegistrations {
             None
         } else {
             // The client may have registered at another node, and lost it.
-            let removal = Removal {
-                holder,
-                precedence: Precedence::UNCLAIMED,
-                may_return: false,
-                successor: None,
-            };
+            let removal = Removal::unclaimed(holder);
             let token = self.changes.next_token();
             self.send_removal(
                 service,

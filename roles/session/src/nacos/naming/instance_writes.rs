@@ -153,7 +153,13 @@ impl NamingHandler {
         let sets_timers = HeartbeatTimer::ALL.into_iter().any(is_set);
         self.override_instance(request, &named, change).await?;
         if named.instance.ephemeral && sets_timers {
-            return self.rewrite_lease(request, &named).await;
+            // Only the caller's own lease gets the timers.
+            let Ok(grant) = self.authorize(request.caller, Permission::Publish, &named.service)
+            else {
+                return Ok(());
+            };
+            let retime = LeaseRequest::retime_instance(grant.service().clone(), &named.instance);
+            return self.gateway.lease(request.caller, retime).await.map(drop);
         }
         // The override covers these fields. It has no health, which is stored with the instance.
         (edit.enabled, edit.weight, edit.metadata) = (None, None, None);
@@ -196,48 +202,6 @@ impl NamingHandler {
         }
         result
     }
-
-    /// Registers the caller's lease again with the timers of its override.
-    async fn rewrite_lease(
-        &self,
-        request: &FormRequest<'_>,
-        named: &PersistentInstance,
-    ) -> Result<(), Refusal> {
-        let (gateway, instance) = (&self.gateway, &named.instance);
-        let Ok(grant) = self.authorize(request.caller, Permission::Publish, &named.service) else {
-            return Ok(());
-        };
-        let renewal = LeaseRequest::renew_instance(grant.service().clone(), instance, false);
-        if gateway.lease(request.caller, renewal).await? == LeaseReply::Unknown {
-            return Ok(());
-        }
-        let listed =
-            self.shared.instances.instances_of(&grant, Some(address_of(instance)?)).await?;
-        let own = listed.into_iter().filter(|it| {
-            let owner = it.register_id.owner_tag();
-            (owner.is_none() || owner == grant.owner_tag())
-                && it.instance.ephemeral
-                && it.instance.cluster == instance.cluster
-        });
-        let Some(newest) = own.max_by_key(|it| it.registered_ms) else {
-            return Ok(());
-        };
-        let mut own = match Instance::parse(&newest.published) {
-            Some(published) => with_timers(published, &newest.instance),
-            None => newest.instance,
-        };
-        // The listing may be older than the renewal.
-        own.healthy = instance.healthy;
-        let put = LeaseRequest::put_instance(grant.service().clone(), &own);
-        gateway.lease(request.caller, put).await.map(drop)
-    }
-}
-
-fn with_timers(mut instance: Instance, of: &Instance) -> Instance {
-    let keys = HeartbeatTimer::ALL.map(HeartbeatTimer::key).into_iter();
-    let timers = keys.filter_map(|key| Some((key, of.metadata.get(key)?)));
-    instance.metadata.extend(timers);
-    instance
 }
 
 fn is_not_found(refusal: &Refusal) -> bool {

@@ -1,0 +1,263 @@
+//! Carries out the calls of sessions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rollcall_cluster::exchange::{OwnerLimit, Removal, ToSession, Token};
+use rollcall_cluster::history::Cause;
+use rollcall_cluster::lease::{
+    LeaseAction, LeaseCall, LeaseDate, LeaseOutcome, LeaseResponse, LeaseTerms, Standing,
+};
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::NodeCore;
+use rollcall_protocol::model::publisher::{Holder, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::refusal::RefusalKind;
+
+use super::table::{Lease, key_of};
+use super::writer::{Found, LeaseWriter};
+use crate::data::retention::deregistration::Deregistration;
+use crate::data::topology::Topology;
+use crate::data::{Effect, memory};
+use crate::leases::{ClaimOrigin, claim_for, first_timeout, redescribed, retimed};
+use crate::limits::{self, ClientTimes};
+
+/// A call as the owner gets it.
+#[derive(Clone, Copy)]
+pub(in crate::data) struct Write<'a> {
+    pub(in crate::data) session: NodeCore,
+    pub(in crate::data) call: &'a Arc<LeaseCall>,
+    pub(in crate::data) standing: Standing,
+}
+
+impl Write<'_> {
+    /// The time since the client's last request.
+    fn age(self) -> Duration {
+        match self.standing {
+            Standing::Waiting { .. } => Duration::ZERO,
+            Standing::Held { age, .. } | Standing::Confirmed { age, .. } => age,
+        }
+    }
+
+    /// When an isolated node has answered this registration. That orders those which keep the same date.
+    fn held_at(self, now: Now) -> Option<Instant> {
+        match (self.standing, self.call.action.terms()) {
+            (Standing::Held { held_for, .. }, Some(_)) => Some(now.monotonic - held_for),
+            _ => None,
+        }
+    }
+
+    /// Whether it may replace a state with this date.
+    pub(super) fn follows(self, date: LeaseDate) -> bool {
+        match self.standing {
+            Standing::Waiting { ticket } | Standing::Held { ticket, .. } => date <= ticket,
+            Standing::Confirmed { date: own, .. } => date < own,
+        }
+    }
+
+    pub(super) fn is_waiting(self) -> bool {
+        matches!(self.standing, Standing::Waiting { .. })
+    }
+}
+
+impl<T: Topology> LeaseWriter<'_, T> {
+    /// Carries out a call, and responds.
+    pub(in crate::data) fn on_call(
+        &mut self,
+        token: Token,
+        write: Write<'_>,
+        out: &mut Vec<Effect>,
+    ) {
+        let (outcome, service) = (self.apply(write, out), &write.call.service);
+        let reveals_nothing = matches!(outcome, LeaseOutcome::Renewed { .. });
+        let version =
+            self.state.datums.get(service).map_or(DatumVersion::UNKNOWN, |it| it.version());
+        let (date, slot) = (self.latest_date(service), self.topology.slot_of(service));
+        let held = (!write.is_waiting()).then(|| Arc::clone(write.call));
+        let response = Box::new(LeaseResponse { outcome, date, version, held });
+        let send = if reveals_nothing { T::send_at_once } else { T::send };
+        send(self.topology, slot, write.session, ToSession::LeaseDone { token, response }, out);
+    }
+
+    pub(super) fn apply(&mut self, write: Write<'_>, out: &mut Vec<Effect>) -> LeaseOutcome {
+        let (call, key) = (&**write.call, key_of(&write.call.service, &write.call.id));
+        let found = self.find(&key, &call.id).or_else(|| self.find_former(call));
+        let is_confirmed = matches!(write.standing, Standing::Confirmed { .. });
+        let found = match found {
+            Some(it) if call.action.is_heartbeat() && !is_confirmed => {
+                return self.renew(write, it);
+            }
+            found => found,
+        };
+        let mut date = found.as_ref().map_or(LeaseDate::LOWEST, |found| self.date_of(found));
+        if found.as_ref().is_none_or(|found| found.key != key) {
+            date = date.max(self.date_of_unknown(&key));
+        }
+        let held_at = write.held_at(self.now);
+        let lease = found.as_ref().and_then(|found| self.state.leases.get_mut(&found.key));
+        let is_overtaken =
+            held_at.is_some() && lease.as_ref().is_some_and(|it| held_at < it.held_at);
+        if !write.follows(date) || is_overtaken {
+            // A held registration still shows that its client was alive.
+            if let Some(lease) = lease.filter(|it| it.is_healthy && held_at.is_some()) {
+                let left = first_timeout(lease.timers, true).saturating_sub(write.age());
+                lease.extend_to(self.now.monotonic + left);
+            }
+            return LeaseOutcome::Stale;
+        }
+        // A request may have reached this owner later than the node that has expired the lease.
+        let silence = write.age().saturating_sub(limits::LEASE_LAG_MIN);
+        let was_renewed = lease.is_some_and(|it| {
+            it.renewed_at
+                .is_some_and(|at| self.now.monotonic < at + it.timers.removed_after.min(silence))
+        });
+        let date = match (write.standing, &call.action) {
+            (Standing::Confirmed { date, .. }, _) => date,
+            (Standing::Held { .. }, action) if *action != LeaseAction::End => date,
+            _ => self.latest_date(&call.service).next(),
+        };
+        let derived = found.as_ref().and_then(|Found { claim, .. }| match &call.action {
+            LeaseAction::Heartbeat(Some(described)) => redescribed(claim, described),
+            LeaseAction::Retime(timers) if claim.register_id == call.id => retimed(claim, *timers),
+            _ => None,
+        });
+        match (derived.as_ref().or(call.action.terms()), &call.action, found) {
+            (Some(terms), _, found) => self.put(write, terms, found, date).unwrap_or_else(|it| it),
+            (_, LeaseAction::End, found) => self.deregister(write, found, date, out),
+            (_, LeaseAction::Expire, Some(found)) if !was_renewed => {
+                self.end(&found, date, Cause::HeartbeatTimeout);
+                LeaseOutcome::Ended
+            }
+            _ => LeaseOutcome::Unknown,
+        }
+    }
+
+    /// Returns the outcome of a refusal as its error.
+    pub(super) fn put(
+        &mut self,
+        write: Write<'_>,
+        terms: &LeaseTerms,
+        previous: Option<Found>,
+        date: LeaseDate,
+    ) -> Result<LeaseOutcome, LeaseOutcome> {
+        let (call, service, age, now) = (write.call, &write.call.service, write.age(), self.now);
+        if previous.is_none() && age >= terms.timers.removed_after {
+            return Err(LeaseOutcome::Unknown);
+        }
+        let (key, before) = (key_of(service, &call.id), previous.as_ref().map(|it| &*it.claim));
+        let sent_ms = now.wall_ms.saturating_sub(age.as_millis() as u64);
+        let mut claim = claim_for(call, terms, ClaimOrigin { date, sent_ms, previous: before });
+        let timeout = first_timeout(terms.timers, terms.is_healthy);
+        // The renewals of a stored write may have gone to other nodes.
+        let left = timeout.saturating_sub(age).max(timeout.min(ClientTimes::LEASE.grace));
+        let mut lease = Lease {
+            caller: Some(call.caller.clone()),
+            deadline: now.monotonic + left,
+            renewed_at: Some(now.monotonic - age),
+            held_at: write.held_at(now),
+            charged_bytes: Self::charge_for(service, &claim),
+            ..Lease::new(now.monotonic, call.id.clone(), terms.timers, terms.is_healthy)
+        };
+        let admitted = self.admit(write, &mut lease, &claim, before);
+        admitted.inspect_err(|_| self.state.release_if_unused(now.monotonic, service))?;
+        if key.1.is_instance() {
+            lease.descriptions = self.take_descriptions(&key, previous.as_ref(), call, &claim);
+            claim.registered = lease.descriptions.stored_in(claim.registered);
+        }
+        let has_same_timers =
+            self.state.leases.get(&key).is_some_and(|it| it.timers == terms.timers);
+        let outcome = match before {
+            None => LeaseOutcome::Added,
+            Some(it) if has_same_timers && it.looks_the_same_as(&claim) => LeaseOutcome::Unchanged,
+            Some(_) => LeaseOutcome::Changed,
+        };
+        self.state.leases.insert(key.clone(), lease);
+        self.state.leases.schedule(&key);
+        self.list(service, claim, Cause::Registered);
+        match previous {
+            Some(found) if found.key != key => self.end(&found, date, Cause::Replaced),
+            Some(it) if it.claim.register_id != call.id => self.unlist(&it, Cause::Replaced),
+            _ => {}
+        }
+        self.record_date(self.topology.slot_start(service), date);
+        self.state.stats.leases_republished += u64::from(call.action.is_heartbeat());
+        Ok(outcome)
+    }
+
+    /// Checks a registration against the bans and the limits, and counts its client. A node has accepted a stored write before.
+    fn admit(
+        &mut self,
+        write: Write<'_>,
+        lease: &mut Lease,
+        claim: &Publisher,
+        previous: Option<&Publisher>,
+    ) -> Result<(), LeaseOutcome> {
+        let (service, bans) = (&write.call.service, &self.state.leases.bans);
+        let holding = (service, claim, lease.caller.as_ref());
+        let ban = if write.is_waiting() { bans.cause(holding) } else { bans.missed_cause(holding) };
+        if ban.is_some() {
+            let reason = "the permissions of this client have just changed; retry";
+            return Err(LeaseOutcome::refused(RefusalKind::Unavailable, reason));
+        }
+        if write.is_waiting() && previous.is_none_or(|it| !it.looks_the_same_as(claim)) {
+            self.check_room(write, claim, previous).map_err(LeaseOutcome::NoRoom)?;
+        }
+        match self.state.leases.count_client(service, claim, lease) {
+            Err(error) if write.is_waiting() && previous.is_none() => {
+                Err(LeaseOutcome::refused(RefusalKind::Busy, &error.to_string()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_room(
+        &mut self,
+        write: Write<'_>,
+        claim: &Publisher,
+        previous: Option<&Publisher>,
+    ) -> Result<(), OwnerLimit> {
+        let (state, service) = (&mut *self.state, &write.call.service);
+        // A lease that gets another id takes the room of its old claim.
+        let old_id =
+            previous.map(|it| it.register_id.clone()).filter(|it| *it != claim.register_id);
+        let renamed = old_id.map(|register_id| Publisher { register_id, ..claim.clone() });
+        let claim = renamed.as_ref().unwrap_or(claim);
+        let freed = previous.map_or(0, |it| Self::charge_for(service, it));
+        let growth = Self::charge_for(service, claim).saturating_sub(freed);
+        if T::IS_CLUSTER {
+            memory::check_room(state, self.topology, service, claim, write.session.node)?;
+        } else if growth > 0 && state.leases.share.as_mut().is_some_and(|it| !it.has_room(growth)) {
+            return Err(state.capacity.memory_bound());
+        }
+        state.datums.get_for_write(service, true).check_capacity(service, claim, &state.capacity)
+    }
+
+    /// Even an unknown lease gets a tombstone, because its registration may be under way.
+    fn deregister(
+        &mut self,
+        Write { session, call, standing }: Write<'_>,
+        found: Option<Found>,
+        date: LeaseDate,
+        out: &mut Vec<Effect>,
+    ) -> LeaseOutcome {
+        let (now, service, key) = (self.now, &call.service, key_of(&call.service, &call.id));
+        if let Some(found) = &found {
+            self.end(found, date, Cause::Deregistered);
+        }
+        if found.as_ref().is_none_or(|found| found.key != key) {
+            self.leave_tombstone(key, date);
+            self.topology.mark_dirty(service, None);
+        }
+        self.record_date(self.topology.slot_start(service), date);
+        // It also ends the grace period of a gRPC connection that had the same instance, and the overrides.
+        let id = found.as_ref().map_or(&call.id, |found| &found.claim.register_id);
+        let (removal, shard) = (Removal::unclaimed(Holder::LEASE), &mut self.shard());
+        match (standing, Deregistration::of(service, id, &removal, Cause::Deregistered)) {
+            (Standing::Waiting { .. }, Some(it)) => it.end_older_claims(shard, now, session, out),
+            // A connection may have registered the instance since.
+            (Standing::Held { .. }, Some(it)) => it.report_if_gone(shard, session, out),
+            _ => {}
+        }
+        found.map_or(LeaseOutcome::Unknown, |_| LeaseOutcome::Ended)
+    }
+}
