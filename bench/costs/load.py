@@ -26,6 +26,7 @@ SAMPLE_ROUNDS = 3
 PROGRESS = re.compile(r"(\d+) responses/s.*\n")
 WAIT_SECONDS_MAX = 900
 SIZE_OPTIONS = {"query": "--services", "register": "--register-services", "push": "--push-services"}
+HTTP_PREFIX = "http-"
 
 
 @dataclass(frozen=True)
@@ -45,6 +46,8 @@ class Load:
     def __init__(self, generator: str, cluster: Nodes, operation: str, services: int, cleanup: ExitStack) -> None:
         self.cluster, self.log = cluster, cluster.folder / f"{operation}.log"
         command = ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0))), generator, "peak"]
+        command += ["--register-http"] if operation.startswith(HTTP_PREFIX) else []
+        operation = operation.removeprefix(HTTP_PREFIX)
         command += ["--target", ",".join(cluster.addresses), "--metrics-port", "0", "--operations", operation]
         command += ["--warm-up", "0", "--duration", str(800 * ROUND_SECONDS), "--rounds", "800"]
         command += [SIZE_OPTIONS[operation], str(services)] if operation in SIZE_OPTIONS else []

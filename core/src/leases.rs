@@ -30,7 +30,6 @@
 
 mod caller;
 mod claim;
-mod client;
 mod request;
 mod ticket;
 

@@ -72,6 +72,9 @@ pub(crate) struct PeakSizes {
     /// Number of services for register, with one provider each [default: --services times --providers].
     #[arg(long, value_name = "N", value_parser = count)]
     pub(crate) register_services: Option<NonZero<usize>>,
+    /// Send the registrations of register over HTTP, where each is a lease.
+    #[arg(long)]
+    pub(crate) register_http: bool,
     /// Number of services for push; each has at most one undelivered change.
     #[arg(long, default_value = "2000", value_name = "N", value_parser = count)]
     pub(crate) push_services: NonZero<usize>,

@@ -98,7 +98,9 @@ fn data_of(operation: PeakOperation, sizes: &PeakSizes) -> Workload {
         }
         PeakOperation::Register => {
             let instances = sizes.services.saturating_mul(sizes.providers);
-            Workload { services: sizes.register_services.unwrap_or(instances).get(), ..base }
+            let services = sizes.register_services.unwrap_or(instances).get();
+            let protocols = if sizes.register_http { ProtocolMix::HTTP } else { base.protocols };
+            Workload { protocols, services, ..base }
         }
         PeakOperation::Query => Workload { services: sizes.services.get(), providers, ..base },
     }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::digest::ClaimDigest;
 use crate::history::Cause;
-use crate::lease::{LeaseCall, LeaseResponse, Standing};
+use crate::lease::{LeaseResponse, SentCall};
 use rollcall_protocol::model::names::{DataInfoId, RegisterId, brief};
 use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_protocol::model::version::DatumVersion;
@@ -83,8 +83,7 @@ pub enum ToData {
     Lease {
         /// Returned in `LeaseDone`.
         token: Token,
-        call: Arc<LeaseCall>,
-        standing: Standing,
+        sent: SentCall,
     },
 }
 
@@ -99,7 +98,7 @@ impl ToData {
             | Self::Version { data_info_id, .. }
             | Self::CheckCopy { data_info_id, .. }
             | Self::NoInterest { data_info_id } => data_info_id,
-            Self::Lease { call, .. } => &call.service,
+            Self::Lease { sent, .. } => &sent.call.service,
         }
     }
 }

@@ -15,7 +15,7 @@ use rollcall_protocol::refusal::{Refusal, RefusalKind};
 use serde::{Deserialize, Serialize};
 
 use crate::deadlines::TimeLeft;
-use crate::exchange::{OwnerLimit, ToData, Token};
+use crate::exchange::OwnerLimit;
 use crate::slots::Epoch;
 
 /// Orders the lease writes of a slot: the ownership epoch, followed by a count of the writes.
@@ -125,6 +125,12 @@ impl LeaseCall {
         Arc::new(Self { action, ..self.clone() })
     }
 
+    /// The same call about the lease with this claim.
+    #[must_use]
+    pub fn about(&self, claim: &Publisher) -> Self {
+        Self { id: claim.register_id.clone(), unscoped_id: None, ..self.clone() }
+    }
+
     /// The size of its names and its value.
     pub fn text_bytes(&self) -> usize {
         let terms = self.action.terms().map_or(0, |it| it.zone.len() + it.boxes.bytes().len());
@@ -143,18 +149,11 @@ pub enum Standing {
     Confirmed { date: LeaseDate, version: DatumVersion, age: Duration },
 }
 
-/// A write that a session has answered, and that the owner may lack.
+/// A call on its way to the owner.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct StoredWrite {
+pub struct SentCall {
     pub call: Arc<LeaseCall>,
     pub standing: Standing,
-}
-
-impl StoredWrite {
-    /// A request that the owner answers.
-    pub fn into_request(self, token: Token) -> ToData {
-        ToData::Lease { token, call: self.call, standing: self.standing }
-    }
 }
 
 /// What a call has done.
@@ -194,8 +193,8 @@ pub struct LeaseResponse {
     pub date: LeaseDate,
     /// The version of the list.
     pub version: DatumVersion,
-    /// The call, if it was a held one.
-    pub held: Option<Arc<LeaseCall>>,
+    /// The call, unless its client was waiting.
+    pub held: Option<SentCall>,
 }
 
 /// What a replica needs to continue a lease, besides its claim.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::lease::StoredWrite;
+use crate::lease::SentCall;
 use rollcall_protocol::model::names::{DataInfoId, RegisterId, mix};
 use rollcall_protocol::model::publisher::{Precedence, Publisher};
 use rollcall_protocol::model::version::DatumVersion;
@@ -28,7 +28,7 @@ pub struct Resync {
     #[serde(rename = "shown")]
     pub visible: Vec<VisibleList>,
     /// The writes of leases that the session has answered, and that the owner may lack.
-    pub leases: Vec<StoredWrite>,
+    pub leases: Vec<SentCall>,
 }
 
 /// A list as a session's subscribers see it.

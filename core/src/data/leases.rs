@@ -22,10 +22,10 @@ use rollcall_protocol::machine::Now;
 
 use super::Data;
 use super::topology::Standalone;
+use crate::access::Guard;
 use crate::leases::KnownDate;
 
-pub(super) use calls::Write;
-pub(super) use table::{LeaseTable, key_of};
+pub(super) use table::{Lease, LeaseTable, key_of};
 pub(super) use takeover::{Inheritance, Succession};
 pub(super) use writer::LeaseWriter;
 
@@ -48,6 +48,10 @@ impl Data {
     /// The latest date in this shard's copy of the slot that starts at this ring hash. On a single node, that is 0.
     pub(crate) fn lease_date(&self, slot_start: u64) -> KnownDate {
         self.state.leases.dates.known(slot_start)
+    }
+
+    pub(crate) fn set_keys(&mut self, keys: Guard) {
+        self.state.leases.bans.keys = keys;
     }
 
     pub(crate) fn renewal_conditions(&mut self) -> &mut expiry::RenewalConditions {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rollcall_cluster::exchange::{DatumChange, Removal, ToData, ToSession, Token};
 use rollcall_cluster::lease::{
-    LeaseAction, LeaseCall, LeaseDate, LeaseTerms, LeaseTimers, Standing,
+    LeaseAction, LeaseCall, LeaseDate, LeaseTerms, LeaseTimers, SentCall, Standing,
 };
 use rollcall_protocol::machine::{Instant, Machine, Now};
 use rollcall_protocol::model::caller::{Caller, Protocol};
@@ -173,7 +173,7 @@ fn put_lease(ttl: Duration) -> ToData {
         action: LeaseAction::Put(terms),
     });
     let standing = Standing::Waiting { ticket: LeaseDate(u64::MAX) };
-    ToData::Lease { token: Token(1), call, standing }
+    ToData::Lease { token: Token(1), sent: SentCall { call, standing } }
 }
 
 fn closed(version: i64, slot: u32) -> Removal {

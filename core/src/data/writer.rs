@@ -12,7 +12,7 @@ use rollcall_protocol::model::version::DatumVersion;
 
 use super::claims::ListChange;
 use super::interests::InterestHandler;
-use super::leases::{LeaseWriter, Write};
+use super::leases::LeaseWriter;
 use super::outbox::PendingInterest;
 use super::retention::deregistration::{Deregistration, end_outdated_claims, report_superseded};
 use super::retention::restart::RestartHandler;
@@ -110,12 +110,8 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 let done = ToSession::BatchDone { data_info_id, token, verdict };
                 return self.topology.send(slot, session, done, out);
             }
-            ToData::Lease { token, call, standing } => {
-                return self.leases(now).on_call(
-                    token,
-                    Write { session, call: &call, standing },
-                    out,
-                );
+            ToData::Lease { token, sent } => {
+                return self.leases(now).on_call(session, token, sent, out);
             }
             // The check of a listed instance costs no replication and no journal record.
             ToData::Put { data_info_id, publisher, token }

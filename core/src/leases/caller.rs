@@ -1,11 +1,15 @@
-//! The credentials that stand behind a lease. The owner ends it when they lose the permission to publish.
+//! The client that stands behind a lease. The owner ends the lease when its credentials lose the permission to publish.
 
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use rollcall_meta_core::auth::Proof;
-use rollcall_protocol::model::names::{DataInfoId, RegisterId};
+use rollcall_protocol::model::names::{DataInfoId, RegisterId, mix};
+use rollcall_protocol::model::publisher::Publisher;
 use rollcall_protocol::nacos::placeholder;
 
+use super::claim::LeaseKey;
+use crate::access::cut_offs::LeaseClientId;
 use crate::access::{Caller, KeyChange};
 
 impl KeyChange {
@@ -57,4 +61,18 @@ pub(crate) fn has_login_of(holder: Option<&Caller>, sender: &Caller) -> bool {
 /// Whether the caller may keep placeholders. One address sends those of all hosts.
 pub(crate) fn is_importer(caller: &Caller) -> bool {
     caller.is_operator || caller.user() == placeholder::KEY
+}
+
+impl LeaseClientId {
+    /// The client of the lease with this claim.
+    pub fn of(service: &DataInfoId, claim: &Publisher) -> Self {
+        let key = LeaseKey::of(&claim.register_id);
+        let of_service = if key.is_instance() { 0 } else { service.ring_hash() };
+        let ip = match SocketAddr::from(claim.address).ip() {
+            IpAddr::V4(ip) => ip.to_ipv6_mapped().to_bits(),
+            IpAddr::V6(ip) => ip.to_bits(),
+        };
+        let parts = [key.0.digest(), of_service, (ip >> u64::BITS) as u64, ip as u64];
+        Self(parts.into_iter().fold(0, |sum, part| mix(sum ^ part)))
+    }
 }

@@ -16,7 +16,7 @@ use crate::limits;
 
 /// Identifies a lease within its service: the registration id without the Nacos cluster, so that changing that is one write.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct LeaseKey(RegisterId);
+pub(crate) struct LeaseKey(pub(crate) RegisterId);
 
 impl LeaseKey {
     pub(crate) fn of(id: &RegisterId) -> Self {
@@ -29,10 +29,6 @@ impl LeaseKey {
             (RegisterId::Text(key), Some(address)) => **key == *address,
             (key, _) => key == id,
         }
-    }
-
-    pub(crate) fn id(&self) -> &RegisterId {
-        &self.0
     }
 
     /// Whether it names a Nacos instance, and not a `/v1` provider.
@@ -181,7 +177,7 @@ mod tests {
     fn the_key_of_a_provider_is_its_id() {
         let id = json::register_id("a#1#b");
 
-        assert_eq!(LeaseKey::of(&id).id(), &id);
+        assert_eq!(LeaseKey::of(&id).0, id);
         assert!(!LeaseKey::of(&id).is_instance());
     }
 }

@@ -23,6 +23,8 @@ pub const LEASE_EARLIER_VALUES_MAX: usize = 16;
 pub const LEASE_OUTBOX_TIME: Duration = Duration::from_secs(30);
 /// Maximum memory per core for the writes that an isolated node holds. A further one is refused.
 pub const LEASE_HELD_BYTES_MAX: usize = 32 << 20;
+/// Maximum number of recent changes of the keys, and of revocations of certificates, that a core applies to late requests.
+pub const LEASE_BANS_MAX: usize = 16;
 /// The memory of a lease besides its publisher and its names.
 pub const LEASE_BYTES: usize = 400;
 /// Maximum number of lease deadlines that a core handles in one turn.

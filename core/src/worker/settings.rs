@@ -127,6 +127,7 @@ fn reload_keys(host: &mut impl WorkerHost) -> Option<KeyChange> {
     // This comes first, because a login that the new keys accept saves its registrations.
     host.perform(WorkerEffect::Keys(&after));
     table::update(host, |table| table.set_guard(after.clone()));
+    host.engine_mut().data_mut().set_keys(after.clone());
     host.update_listeners(|listeners| listeners.on_keys_changed(&after));
     Some(KeyChange { before, after })
 }

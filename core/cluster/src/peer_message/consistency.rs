@@ -73,7 +73,7 @@ fn is_request_valid(message: &ToData) -> bool {
             let mut instances = batch.stored.iter().chain(&batch.reserved);
             instances.all(|it| it.holder == batch.holder && fits(data_info_id, it))
         }
-        ToData::Lease { call, .. } => call_fits(call),
+        ToData::Lease { sent, .. } => call_fits(&sent.call),
         ToData::Interest { .. }
         | ToData::NoInterest { .. }
         | ToData::Version { .. }

@@ -69,9 +69,9 @@ impl Size {
             }
             PeerPayload::RecoveryResponse(lists, _) => Self::of_lists(lists),
             PeerPayload::CopyResponse(list) => Self::of_lists(std::slice::from_ref(list)),
-            PeerPayload::ToData(ToData::Lease { call, .. }) => Self::of_call(call),
+            PeerPayload::ToData(ToData::Lease { sent, .. }) => Self::of_call(&sent.call),
             PeerPayload::ToSession(ToSession::LeaseDone { response, .. }) => {
-                response.held.as_deref().map(Self::of_call).unwrap_or_default()
+                response.held.as_ref().map(|it| Self::of_call(&it.call)).unwrap_or_default()
             }
             PeerPayload::LeaseDates(dates) => Self::current(size_of_val(dates.as_slice())),
             _ => Self::default(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::exchange::{Batch, DatumChange, ToData, ToSession, Token};
-use crate::lease::{LeaseAction, LeaseCall, LeaseDate, SlotDates, Standing};
+use crate::lease::{LeaseAction, LeaseCall, LeaseDate, SentCall, SlotDates, Standing};
 use crate::replication::{
     Position, ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ToReplica,
 };
@@ -317,8 +317,10 @@ fn the_calls_about_a_lease_are_not_merged() {
     let calls = [1, 2].map(|number| {
         PeerPayload::ToData(ToData::Lease {
             token: Token(number),
-            call: Arc::clone(&call),
-            standing: Standing::Waiting { ticket: LeaseDate(number) },
+            sent: SentCall {
+                call: Arc::clone(&call),
+                standing: Standing::Waiting { ticket: LeaseDate(number) },
+            },
         })
     });
 

@@ -7,12 +7,13 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use rollcall_cluster::history::Cause;
+use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::model::publisher::Publisher;
 
 use super::writer::LeaseWriter;
-use crate::access::{Caller, KeyChange};
+use crate::access::{Caller, Guard, KeyChange};
 use crate::data::topology::Topology;
 use crate::limits;
 
@@ -24,8 +25,9 @@ type Holding<'a> = (&'a DataInfoId, &'a Publisher, Option<&'a Caller>);
 
 #[derive(Default)]
 pub(in crate::data) struct Bans {
-    /// The latest change.
-    keys: Option<KeyChange>,
+    pub(super) keys: Guard,
+    /// The recent changes, each up to the current keys. A session can have a key before this shard, so a denial alone ends no lease.
+    pub(super) changes: VecDeque<(Instant, KeyChange)>,
     /// Each covers the registrations up to its time. A later one may have a new certificate with the same name.
     certificates: VecDeque<(u64, IsRevoked)>,
     /// The clients that are blacklisted or disabled.
@@ -33,10 +35,10 @@ pub(in crate::data) struct Bans {
 }
 
 impl Bans {
-    /// Why a lease may not exist. Its session may have had a key earlier than this shard.
+    /// Why a lease may not exist.
     pub(super) fn cause(&self, (service, claim, caller): Holding<'_>) -> Option<Cause> {
         let has_lost_key =
-            self.keys.as_ref().is_some_and(|it| it.ends_lease(caller, &claim.register_id, service));
+            self.changes.iter().any(|(_, it)| it.ends_lease(caller, &claim.register_id, service));
         let certificate =
             caller.and_then(|it| it.principal.as_ref().filter(|it| it.is_certificate()));
         let sent_ms = claim.precedence.timestamp.cast_unsigned();
@@ -45,13 +47,6 @@ impl Bans {
             return Some(Cause::Revoked);
         }
         self.clients.matches(claim.address.into(), &claim.app).then_some(Cause::Operator)
-    }
-
-    /// The same for a lease that this shard has not served during any number of changes of the keys.
-    pub(super) fn missed_cause(&self, lease @ (service, _, caller): Holding<'_>) -> Option<Cause> {
-        let both = self.keys.as_ref().zip(caller);
-        let is_denied = both.is_some_and(|(keys, caller)| !keys.after.may_publish(caller, service));
-        is_denied.then_some(Cause::Revoked).or_else(|| self.cause(lease))
     }
 }
 
@@ -64,15 +59,21 @@ impl<T: Topology> LeaseWriter<'_, T> {
     }
 
     pub(in crate::data) fn revoke_keys(&mut self, change: KeyChange) {
-        self.state.leases.bans.keys = Some(change);
+        let changes = &mut self.state.leases.bans.changes;
+        changes.iter_mut().for_each(|(_, earlier)| earlier.after = change.after.clone());
+        if changes.len() == limits::LEASE_BANS_MAX {
+            changes.remove(1);
+        }
+        changes.push_back((self.now.monotonic + limits::REVOCATION_REPEATED_FOR, change));
         self.end_all(Bans::cause);
     }
 
     pub(super) fn revoke_certificates(&mut self, is_revoked: IsRevoked) {
         let certificates = &mut self.state.leases.bans.certificates;
         // A registration that is under way gets the time of its arrival.
-        certificates.push_front((self.now.wall_ms + limits::LEASE_RETRY_AGE_MS_MAX, is_revoked));
-        certificates.truncate(limits::REVOCATIONS_REPEATED_MAX);
+        let until_ms = self.now.wall_ms + limits::REGISTRATION_RESPONSE_TIMEOUT.as_millis() as u64;
+        certificates.push_front((until_ms, is_revoked));
+        certificates.truncate(limits::LEASE_BANS_MAX);
         self.end_all(Bans::cause);
     }
 

@@ -1,12 +1,11 @@
 //! Carries out the calls of sessions.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_cluster::exchange::{OwnerLimit, Removal, ToSession, Token};
 use rollcall_cluster::history::Cause;
 use rollcall_cluster::lease::{
-    LeaseAction, LeaseCall, LeaseDate, LeaseOutcome, LeaseResponse, LeaseTerms, Standing,
+    LeaseAction, LeaseCall, LeaseDate, LeaseOutcome, LeaseResponse, LeaseTerms, SentCall, Standing,
 };
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::NodeCore;
@@ -24,10 +23,10 @@ use crate::limits::{self, ClientTimes};
 
 /// A call as the owner gets it.
 #[derive(Clone, Copy)]
-pub(in crate::data) struct Write<'a> {
-    pub(in crate::data) session: NodeCore,
-    pub(in crate::data) call: &'a Arc<LeaseCall>,
-    pub(in crate::data) standing: Standing,
+pub(super) struct Write<'a> {
+    pub(super) session: NodeCore,
+    pub(super) call: &'a LeaseCall,
+    pub(super) standing: Standing,
 }
 
 impl Write<'_> {
@@ -64,28 +63,35 @@ impl<T: Topology> LeaseWriter<'_, T> {
     /// Carries out a call, and responds.
     pub(in crate::data) fn on_call(
         &mut self,
+        session: NodeCore,
         token: Token,
-        write: Write<'_>,
+        sent: SentCall,
         out: &mut Vec<Effect>,
     ) {
+        let write = Write { session, call: &sent.call, standing: sent.standing };
         let (outcome, service) = (self.apply(write, out), &write.call.service);
         let reveals_nothing = matches!(outcome, LeaseOutcome::Renewed { .. });
         let version =
             self.state.datums.get(service).map_or(DatumVersion::UNKNOWN, |it| it.version());
         let (date, slot) = (self.latest_date(service), self.topology.slot_of(service));
-        let held = (!write.is_waiting()).then(|| Arc::clone(write.call));
+        let held = (!write.is_waiting()).then_some(sent);
         let response = Box::new(LeaseResponse { outcome, date, version, held });
         let send = if reveals_nothing { T::send_at_once } else { T::send };
-        send(self.topology, slot, write.session, ToSession::LeaseDone { token, response }, out);
+        send(self.topology, slot, session, ToSession::LeaseDone { token, response }, out);
     }
 
     pub(super) fn apply(&mut self, write: Write<'_>, out: &mut Vec<Effect>) -> LeaseOutcome {
-        let (call, key) = (&**write.call, key_of(&write.call.service, &write.call.id));
+        let (call, key) = (write.call, key_of(&write.call.service, &write.call.id));
         let found = self.find(&key, &call.id).or_else(|| self.find_former(call));
         let is_confirmed = matches!(write.standing, Standing::Confirmed { .. });
         let found = match found {
             Some(it) if call.action.is_heartbeat() && !is_confirmed => {
                 return self.renew(write, it);
+            }
+            Some(it) if matches!(call.action, LeaseAction::Retime(_)) && it.key != key => {
+                let caller = self.state.leases.caller_of(&it.key).unwrap_or(&call.caller).clone();
+                let call = LeaseCall { caller, ..call.about(&it.claim) };
+                return self.apply(Write { call: &call, ..write }, out);
             }
             found => found,
         };
@@ -193,9 +199,10 @@ impl<T: Topology> LeaseWriter<'_, T> {
         previous: Option<&Publisher>,
     ) -> Result<(), LeaseOutcome> {
         let (service, bans) = (&write.call.service, &self.state.leases.bans);
-        let holding = (service, claim, lease.caller.as_ref());
-        let ban = if write.is_waiting() { bans.cause(holding) } else { bans.missed_cause(holding) };
-        if ban.is_some() {
+        // A write can be held through any number of changes of the keys.
+        let is_denied = write.held_at(self.now).is_some()
+            && !bans.keys.may_publish(&write.call.caller, service);
+        if is_denied || bans.cause((service, claim, lease.caller.as_ref())).is_some() {
             let reason = "the permissions of this client have just changed; retry";
             return Err(LeaseOutcome::refused(RefusalKind::Unavailable, reason));
         }

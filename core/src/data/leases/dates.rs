@@ -92,7 +92,7 @@ impl LeaseDates {
         let (slot, (dates, bytes)) =
             (self.slots.entry(slot_start).or_default(), &mut self.tombstones[0]);
         slot.ended = slot.ended.max(date);
-        *bytes += memory::REMOVAL_BYTES + key.0.len() + key.1.id().text_bytes();
+        *bytes += memory::REMOVAL_BYTES + key.0.len() + key.1.0.text_bytes();
         dates.insert(key, date);
         let is_full =
             2 * dates.len() > limits::LEASE_TOMBSTONES_MAX || 4 * *bytes > self.allowance.bytes();

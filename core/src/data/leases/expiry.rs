@@ -102,12 +102,13 @@ impl<T: Topology> LeaseWriter<'_, T> {
             self.on_due(&key);
             self.state.leases.schedule(&key);
         }
+        self.state.leases.bans.changes.retain(|&(until, _)| self.now.monotonic < until);
         self.state.leases.dates.expire(self.now.monotonic);
     }
 
     fn on_due(&mut self, key: &TableKey) {
         let (now, found, table) =
-            (self.now.monotonic, self.find(key, key.1.id()), &mut self.state.leases);
+            (self.now.monotonic, self.find(key, &key.1.0), &mut self.state.leases);
         let (Some(found), Some(lease)) = (found, table.leases.get_mut(key)) else {
             return table.remove(key);
         };

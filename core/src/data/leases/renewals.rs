@@ -98,9 +98,8 @@ impl<T: Topology> LeaseWriter<'_, T> {
     fn adopt_restored(&mut self, call: &LeaseCall, found: &Found) -> Arc<Publisher> {
         let (service, restored) = (&found.key.0, &*found.claim);
         let (date, sent_ms) = (self.date_of(found), restored.precedence.timestamp.cast_unsigned());
-        let call = LeaseCall { id: restored.register_id.clone(), ..call.clone() };
         let origin = ClaimOrigin { date, sent_ms, previous: Some(restored) };
-        let mut claim = claim_for(&call, &terms_of(restored), origin);
+        let mut claim = claim_for(&call.about(restored), &terms_of(restored), origin);
         let mut lease = Lease::of_claim(self.now.monotonic, restored);
         claim.registered = lease.descriptions.stored_in(claim.registered);
         lease.charged_bytes = Self::charge_for(service, &claim);

@@ -26,7 +26,7 @@ use crate::limits;
 pub(in crate::data) type TableKey = (DataInfoId, LeaseKey);
 
 #[derive(Debug)]
-pub(super) struct Lease {
+pub(in crate::data) struct Lease {
     /// The id of its claim.
     pub(super) id: RegisterId,
     /// `None` if it was rebuilt from a list, and its client has sent nothing since.
@@ -78,13 +78,18 @@ impl Lease {
         }
     }
 
-    pub(super) fn of_replica(now: Instant, id: &RegisterId, replicated: ReplicatedLease) -> Self {
+    pub(in crate::data) fn of_replica(
+        now: Instant,
+        id: &RegisterId,
+        replicated: ReplicatedLease,
+    ) -> Self {
         let ReplicatedLease { caller, timers, is_healthy, earlier, left } = replicated;
         let (deadline, descriptions) = (left.deadline(now), Descriptions::after(earlier));
         Self { caller, deadline, descriptions, ..Self::new(now, id.clone(), timers, is_healthy) }
     }
 
-    pub(super) fn export(&self, now: Instant) -> ReplicatedLease {
+    /// What a replica needs beside the claim.
+    pub(in crate::data) fn export(&self, now: Instant) -> ReplicatedLease {
         let (caller, earlier) = (self.caller.clone(), self.descriptions.earlier.clone());
         let left = TimeLeft::until(self.deadline, now);
         ReplicatedLease { caller, timers: self.timers, is_healthy: self.is_healthy, earlier, left }
@@ -147,7 +152,7 @@ impl LeaseTable {
         self.share.as_ref().map_or(0, BudgetShare::used)
     }
 
-    pub(super) fn get(&self, key: &TableKey) -> Option<&Lease> {
+    pub(in crate::data) fn get(&self, key: &TableKey) -> Option<&Lease> {
         self.leases.get(key).map(Box::as_ref)
     }
 
@@ -163,7 +168,7 @@ impl LeaseTable {
     /// The lease that the sender of a call has registered with a certificate, before its key existed.
     pub(super) fn find_by_login(&self, call: &LeaseCall) -> Option<TableKey> {
         let (unscoped, keys) = (call.unscoped_id.as_ref()?, self.with_logins.get(&call.service)?);
-        let is_same = |key: &&LeaseKey| key.matches(&unscoped.scoped_to(key.id().owner()));
+        let is_same = |key: &&LeaseKey| key.matches(&unscoped.scoped_to(key.0.owner()));
         let mut keys = keys.iter().filter(is_same).map(|key| (call.service.clone(), key.clone()));
         keys.find(|key| has_login_of(self.caller_of(key), &call.caller))
     }
@@ -185,7 +190,7 @@ impl LeaseTable {
         Ok(())
     }
 
-    /// Serves a lease that another process has accepted. No limit refuses it.
+    /// Serves a lease that another process has accepted. If its address is over its limit, it stays uncounted.
     pub(super) fn inherit(&mut self, key: &TableKey, claim: &Publisher, mut lease: Lease) {
         let _ = self.count_client(&key.0, claim, &mut lease);
         self.insert(key.clone(), lease);
@@ -193,7 +198,7 @@ impl LeaseTable {
     }
 
     /// Adds a lease, in place of the one with this key.
-    pub(super) fn insert(&mut self, key: TableKey, lease: Lease) {
+    pub(in crate::data) fn insert(&mut self, key: TableKey, lease: Lease) {
         self.remove(&key);
         if lease.caller.as_ref().is_some_and(|it| it.principal.is_some() && it.login.is_some()) {
             self.with_logins.entry(key.0.clone()).or_default().insert(key.1.clone());
@@ -255,21 +260,6 @@ impl LeaseTable {
         let (_, key) = self.deadlines.pop_first()?;
         self.leases.get_mut(&key)?.scheduled_at = None;
         Some(key)
-    }
-
-    /// What a replica needs beside the claim.
-    pub(in crate::data) fn export(&self, now: Instant, key: &TableKey) -> Option<ReplicatedLease> {
-        Some(self.get(key)?.export(now))
-    }
-
-    pub(in crate::data) fn import(
-        &mut self,
-        now: Instant,
-        of: &DataInfoId,
-        id: &RegisterId,
-        lease: ReplicatedLease,
-    ) {
-        self.insert(key_of(of, id), Lease::of_replica(now, id, lease));
     }
 
     /// Drops the lease whose claim with this id has left the shard.

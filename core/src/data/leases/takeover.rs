@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use rollcall_cluster::history::Cause;
-use rollcall_cluster::lease::{LeaseDate, Standing, StoredWrite};
+use rollcall_cluster::lease::{LeaseDate, SentCall, Standing};
 use rollcall_protocol::model::names::{DataInfoId, NodeCore};
 use rollcall_protocol::model::publisher::Holder;
 use rollcall_protocol::model::version::DatumVersion;
@@ -32,8 +32,8 @@ pub(in crate::data) enum Succession {
 pub(in crate::data) struct Inheritance {
     /// The latest date of any previous replica.
     pub(in crate::data) latest: LeaseDate,
-    /// The outboxes of the sessions.
-    pub(in crate::data) writes: Vec<(NodeCore, StoredWrite)>,
+    /// The confirmed and held writes of the sessions.
+    pub(in crate::data) writes: Vec<(NodeCore, SentCall)>,
     /// The lists that were taken from other nodes. They have all writes up to these versions, but no tombstones.
     pub(in crate::data) adopted: BTreeMap<DataInfoId, DatumVersion>,
 }
@@ -66,7 +66,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
                 self.list(service, found.claim.restamped(unseen_until.0), Cause::Resync);
             }
         }
-        self.end_in(services, Bans::missed_cause);
+        self.end_in(services, Bans::cause);
         if latest > dates.latest {
             self.record_date(slot_start, latest);
         }
@@ -101,13 +101,13 @@ impl<T: Topology> LeaseWriter<'_, T> {
         })
     }
 
-    /// Applies the outboxes of sessions. The confirmed writes go first, because the held ones must not replace them unseen.
+    /// Applies the writes that sessions have stored. The confirmed ones go first, because the held ones must not replace them unseen.
     pub(in crate::data) fn apply_stored(&mut self, mut stored: Inheritance, out: &mut Vec<Effect>) {
         stored.writes.sort_by_key(|(_, write)| match write.standing {
             Standing::Confirmed { date, .. } => (false, date),
             _ => (true, LeaseDate::LOWEST),
         });
-        for (session, StoredWrite { call, standing }) in stored.writes {
+        for (session, SentCall { call, standing }) in stored.writes {
             let adopted = stored.adopted.get(&call.service);
             if !matches!(standing, Standing::Confirmed { version, .. } if Some(&version) <= adopted)
             {

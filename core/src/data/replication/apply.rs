@@ -12,6 +12,7 @@ use rollcall_protocol::model::version::DatumVersion;
 
 use crate::data::ShardState;
 use crate::data::datum::Datum;
+use crate::data::leases::{Lease, key_of};
 
 /// Overwrites datums with state from another node.
 pub(super) struct ReplicaWriter<'a> {
@@ -52,7 +53,9 @@ impl<'a> ReplicaWriter<'a> {
             let had_lease = !state.leases.is_empty() && datum.lease_claim(&register_id).is_some();
             let (old, new) = datum.import_claims(&register_id, registration.claims);
             if let Some(lease) = registration.lease {
-                state.leases.import(now, id, &register_id, *lease);
+                state
+                    .leases
+                    .insert(key_of(id, &register_id), Lease::of_replica(now, &register_id, *lease));
             } else if had_lease && datum.lease_claim(&register_id).is_none() {
                 state.leases.on_claim_removed(id, &register_id);
             }

@@ -330,8 +330,8 @@ impl<'a> StreamSender<'a> {
             claims: datum.map_or_else(ShortList::new, |datum| datum.export_claims(&register_id)),
             lease: datum
                 .filter(|it| !self.leases.is_empty() && it.lease_claim(&register_id).is_some())
-                .and_then(|_| self.leases.export(self.now, &key_of(&data_info_id, &register_id)))
-                .map(Box::new),
+                .and_then(|_| self.leases.get(&key_of(&data_info_id, &register_id)))
+                .map(|lease| Box::new(lease.export(self.now))),
             register_id,
         });
         ReplicationEntry {

@@ -23,7 +23,7 @@ fn send(node: &mut JournaledShard, request: LeaseRequest) -> LeaseOutcome {
     let grant = Guard::default().authorize(&caller, Permission::Publish, &id("s")).unwrap();
     let call = Arc::new(request.into_call(&grant, |_| "z".into()).unwrap());
     let standing = Standing::Waiting { ticket: node.data.lease_date(0).date() };
-    let message = ToData::Lease { token: Token(1), call, standing };
+    let message = ToData::Lease { token: Token(1), sent: SentCall { call, standing } };
     node.handle(Event::FromSession { session: SESSION, message });
     node.settle();
     assert_eq!(node.data.check_invariants(), Ok(()));

@@ -28,6 +28,7 @@ fn set_keys(cluster: &mut TestCluster, after: &Guard) {
     cluster.update_all(|node| {
         let change = KeyChange { before: node.table.guard().clone(), after: after.clone() };
         node.table.set_guard(after.clone());
+        node.engine.data_mut().set_keys(after.clone());
         let principals = BoltPrincipals::default();
         let revocation = Revocation { change, principals, spared: [].into() };
         node.engine.enqueue(Event::KeysChanged(Arc::new(revocation)));
@@ -156,6 +157,7 @@ fn a_registration_that_is_under_way_does_not_outlast_its_key() {
     cluster.delayed.insert((D, A));
     let call = cluster.enqueue(D, &with_key("a"), register(V1));
     set_keys(&mut cluster, &keys(&["b"]));
+    set_keys(&mut cluster, &keys(&["b", "c"]));
 
     cluster.release();
 
@@ -298,6 +300,7 @@ fn a_held_registration_does_not_outlast_its_key_however_often_the_keys_change() 
     cluster.must_send_as(D, &with_key("b"), put("two", 600));
     set_keys(&mut cluster, &keys(&["b"]));
     set_keys(&mut cluster, &keys(&["b", "c"]));
+    cluster.wait(limits::REVOCATION_REPEATED_FOR.as_millis() as u64 + 10_000);
 
     cluster.heal(D);
 
@@ -326,11 +329,50 @@ fn a_registration_that_is_under_way_does_not_outlast_its_certificate() {
     cluster.delayed.insert((D, A));
     let call = cluster.enqueue(D, &holder, put("one", 600));
     revoke_certificate_a(&mut cluster);
-    cluster.wait(500);
+    cluster.wait(5_000);
 
     cluster.release();
 
     assert_eq!(cluster.response(call), Some(UNAVAILABLE));
-    cluster.wait(3_000);
+    cluster.wait(4_000);
     cluster.must_send_as(D, &holder, put("renewed certificate", 600));
+}
+
+#[test]
+fn an_owner_that_lacks_a_new_key_ends_none_of_its_leases() {
+    let mut cluster = TestCluster::new();
+    set_keys(&mut cluster, &keys(&["a"]));
+    cluster.wait(limits::REVOCATION_REPEATED_FOR.as_millis() as u64 + 10_000);
+    set_keys(&mut cluster, &keys(&["a", "b"]));
+    cluster.node(D).table.set_guard(keys(&["a", "b", "new"]));
+    cluster.must_send_as(D, &with_key("new"), put("one", 600));
+
+    assert_eq!(listed_after_move(cluster, |_| {}), ["one"]);
+}
+
+#[test]
+fn a_key_gives_new_timers_to_a_lease_without_a_key_and_leaves_it_to_its_client() {
+    let update = instance("10.0.0.7:80?preserved.ip.delete.timeout=90000");
+    let mut node = TestCluster::single();
+    node.must_send(A, register(V1));
+
+    node.must_send_as(A, &with_key("a"), LeaseRequest::retime_instance(service(), &update));
+
+    assert_eq!(node.listed(), ["10.0.0.7:80?preserved.ip.delete.timeout=90000&v=1"]);
+    assert_eq!(node.send(A, light_beat(V1)), RENEWED);
+}
+
+#[test]
+fn an_isolated_node_holds_the_end_of_a_keyless_lease_and_its_registration_with_a_key() {
+    let mut cluster = TestCluster::new();
+    cluster.watch(C);
+    cluster.must_send(C, register(V1));
+    cluster.wait(1_000);
+    cluster.isolate(C, false);
+    cluster.must_send_as(C, &with_key("a"), deregister(V1));
+    cluster.must_send_as(C, &with_key("a"), register(V2));
+
+    cluster.heal(C);
+
+    assert_eq!(cluster.listed(), [V2]);
 }

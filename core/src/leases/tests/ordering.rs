@@ -325,3 +325,20 @@ fn new_timers_change_nothing_else_and_bring_no_instance_back() {
     assert_eq!(cluster.finish(call), UNKNOWN);
     assert_eq!(cluster.listed(), NOTHING);
 }
+
+#[test]
+fn a_held_deregistration_outlasts_the_loss_of_the_owner_and_its_first_replica() {
+    let mut cluster = TestCluster::new();
+    cluster.must_send(D, put("one", 600));
+    cluster.wait(1_000);
+    cluster.isolate(D, false);
+    cluster.must_send(D, delete());
+    cluster.delayed.insert((A, C));
+    cluster.heal(D);
+    assert_eq!(cluster.listed(), NOTHING);
+
+    cluster.lose(&[A, B], &[C, D]);
+    cluster.wait(1_000);
+
+    assert_eq!(cluster.listed(), NOTHING);
+}

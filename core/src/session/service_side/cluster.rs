@@ -16,7 +16,7 @@ use std::sync::Arc;
 use rollcall_cluster::exchange::{DatumChange, ToData, ToSession};
 use rollcall_cluster::fence::{Fence, FenceVerdict};
 use rollcall_cluster::history::CauseHint;
-use rollcall_cluster::lease::{LeaseDate, StoredWrite};
+use rollcall_cluster::lease::{LeaseDate, SentCall};
 use rollcall_cluster::peer_message::{PeerMessage, PeerPayload, RetainedPuts};
 use rollcall_cluster::resend;
 use rollcall_cluster::resync::{self, Resync, VisibleList};
@@ -483,7 +483,7 @@ impl SessionClusterHandler<'_> {
     }
 
     /// The writes of leases that this session has answered, and that an owner may lack.
-    fn stored_writes(&self) -> impl Iterator<Item = StoredWrite> {
+    fn stored_writes(&self) -> impl Iterator<Item = SentCall> {
         let held = self.degraded.held_writes(self.now).map(|(_, write)| write);
         self.outbox.stored(self.now).chain(held)
     }

@@ -17,10 +17,11 @@ mod list;
 mod slots;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use rollcall_cluster::exchange::{OwnerLimit, ToData, Token};
-use rollcall_cluster::lease::{LeaseAction, LeaseCall, LeaseOutcome, StoredWrite};
+use rollcall_cluster::lease::{LeaseAction, LeaseCall, LeaseOutcome, SentCall};
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::model::publisher::{Publisher, Publishers};
@@ -54,7 +55,7 @@ pub(super) struct DegradedMode {
     /// The held writes of leases that the lists show, or have left out because of this limit.
     pub(super) visible_leases: Vec<(Token, Option<OwnerLimit>)>,
     /// The memory of all held writes at the last scan, and of those since.
-    held_bytes: usize,
+    pub(super) held_bytes: usize,
     /// Since when this node is known to be the only session node that runs.
     alone_since: Option<Instant>,
 }
@@ -153,12 +154,12 @@ impl DegradedMode {
         SlotChanges { degraded, healed }
     }
 
-    /// Holds a write of a lease until the next rebuild, and returns its outcome. The outcome of any other call is the error.
+    /// Holds a write of a lease until the next rebuild, and continues with its outcome. Any other call ends at once.
     pub(super) fn on_lease_call(
         &mut self,
         now: Now,
         local: LocalCall<'_>,
-    ) -> Result<LeaseOutcome, LeaseOutcome> {
+    ) -> ControlFlow<LeaseOutcome, LeaseOutcome> {
         let (call, bytes) = (local.call, limits::LEASE_BYTES + local.call.text_bytes());
         let is_full = call.action != LeaseAction::Heartbeat(None)
             && self.held_bytes + bytes > limits::LEASE_HELD_BYTES_MAX;
@@ -167,11 +168,13 @@ impl DegradedMode {
             || matches!(call.action, LeaseAction::Retime(_))
         {
             let reason = "this node is isolated, and cannot take this change; use another node";
-            return Err(LeaseOutcome::refused(RefusalKind::Unavailable, reason));
+            return ControlFlow::Break(LeaseOutcome::refused(RefusalKind::Unavailable, reason));
         }
         let service = self.schedule(&call.service);
         let list = local.list.or(service.list.base());
-        service.leases.hold(now, LocalCall { list, ..local }).inspect(|_| self.held_bytes += bytes)
+        let outcome = service.leases.hold(now, LocalCall { list, ..local })?;
+        self.held_bytes += bytes;
+        ControlFlow::Continue(outcome)
     }
 
     /// The owner has decided on a held write. Its list has the result from this version on.
@@ -187,7 +190,7 @@ impl DegradedMode {
     }
 
     /// The writes of leases that this node has answered alone.
-    pub(super) fn held_writes(&self, now: Instant) -> impl Iterator<Item = (Token, StoredWrite)> {
+    pub(super) fn held_writes(&self, now: Instant) -> impl Iterator<Item = (Token, SentCall)> {
         self.services.values().flat_map(move |it| it.leases.held(now))
     }
 
@@ -313,6 +316,8 @@ impl DegradedHandler<'_> {
             if is_needed {
                 service.is_scheduled = false;
                 self.mode.services.insert(id, service);
+            } else if self.mode.services.is_empty() {
+                self.mode.held_bytes = 0;
             }
         }
     }

@@ -1,30 +1,20 @@
 //! The writes of leases that an owner has confirmed to this session. Only the owner and its first replica are known to have them.
 //!
-//! Each has its date, so sending it again can undo nothing.
+//! Each has its date or its old ticket, so sending it again can undo nothing.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
-use rollcall_cluster::lease::{LeaseCall, LeaseDate, Standing, StoredWrite};
+use rollcall_cluster::lease::{SentCall, Standing};
 use rollcall_protocol::machine::Instant;
-use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::support::budget::RemovalAllowance;
 
 use crate::limits;
 
-#[derive(Debug)]
-pub(super) struct ConfirmedWrite {
-    pub(super) call: Arc<LeaseCall>,
-    pub(super) date: LeaseDate,
-    pub(super) version: DatumVersion,
-    pub(super) at: Instant,
-}
-
 /// The confirmed writes in the services whose home is this core.
 #[derive(Debug, Default)]
 pub(super) struct LeaseOutbox {
-    /// The oldest is first.
-    pub(super) writes: VecDeque<ConfirmedWrite>,
+    /// Each with the time of its confirmation.
+    writes: VecDeque<(Instant, SentCall)>,
     pub(super) bytes: usize,
     pub(super) allowance: RemovalAllowance,
     /// No write is dropped for its age before this.
@@ -32,16 +22,16 @@ pub(super) struct LeaseOutbox {
 }
 
 impl LeaseOutbox {
-    pub(super) fn push(&mut self, write: ConfirmedWrite) {
+    pub(super) fn keep(&mut self, now: Instant, write: SentCall) {
         self.bytes += limits::LEASE_BYTES + write.call.text_bytes();
         // Bounded by the allowance, below.
-        self.writes.push_back(write);
+        self.writes.push_back((now, write));
         self.drop_while(|it| 2 * it.bytes > it.allowance.bytes());
     }
 
     fn drop_while(&mut self, is_due: impl Fn(&Self) -> bool) {
         while is_due(self)
-            && let Some(oldest) = self.writes.pop_front()
+            && let Some((_, oldest)) = self.writes.pop_front()
         {
             self.bytes -= limits::LEASE_BYTES + oldest.call.text_bytes();
         }
@@ -51,7 +41,7 @@ impl LeaseOutbox {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        Some(self.kept_until.max(self.writes.front()?.at + limits::LEASE_OUTBOX_TIME))
+        Some(self.kept_until.max(self.writes.front()?.0 + limits::LEASE_OUTBOX_TIME))
     }
 
     /// Drops the writes that all replicas have by now. While the node is isolated, no new owner can get them.
@@ -63,10 +53,12 @@ impl LeaseOutbox {
     }
 
     /// The form in which a resync carries them.
-    pub(super) fn stored(&self, now: Instant) -> impl Iterator<Item = StoredWrite> {
-        self.writes.iter().map(move |&ConfirmedWrite { ref call, date, version, at }| StoredWrite {
-            call: Arc::clone(call),
-            standing: Standing::Confirmed { date, version, age: now.since(at) },
+    pub(super) fn stored(&self, now: Instant) -> impl Iterator<Item = SentCall> {
+        self.writes.iter().cloned().map(move |(at, mut write)| {
+            if let Standing::Confirmed { age, .. } = &mut write.standing {
+                *age = now.since(at);
+            }
+            write
         })
     }
 }

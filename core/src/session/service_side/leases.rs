@@ -3,11 +3,13 @@
 //! A session stores requests, and never a lease. [`crate::leases`] has the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_cluster::exchange::{ToData, Token};
 use rollcall_cluster::lease::{
-    LeaseAction, LeaseCall, LeaseDate, LeaseOutcome, LeaseResponse, Standing,
+    LeaseAction, LeaseCall, LeaseDate, LeaseOutcome, LeaseResponse, SentCall, Standing,
 };
 use rollcall_cluster::slots::Slot;
 use rollcall_meta_core::RegistrationSide;
@@ -16,7 +18,7 @@ use rollcall_protocol::model::names::{CoreId, DataInfoId};
 
 use super::ServiceHandler;
 use super::degraded::{LocalCall, UNAWAITED};
-use super::lease_outbox::{ConfirmedWrite, LeaseOutbox};
+use super::lease_outbox::LeaseOutbox;
 use crate::data::Data;
 use crate::leases::{KnownDate, LeaseAttempt, LeaseResult};
 use crate::limits;
@@ -35,7 +37,7 @@ pub(super) struct LeaseCalls {
     dates: BTreeMap<Slot, KnownDate>,
     /// The latest call that has timed out.
     timed_out: u64,
-    /// An owner has answered such a heartbeat, so it is slow and not dead.
+    /// An owner has answered a heartbeat after its timeout, so it is slow and not dead.
     pub(super) has_late_response: bool,
 }
 
@@ -62,7 +64,7 @@ impl LeaseCalls {
 }
 
 fn waiting(token: Token, call: Arc<LeaseCall>, ticket: LeaseDate) -> ToData {
-    ToData::Lease { token, call, standing: Standing::Waiting { ticket } }
+    ToData::Lease { token, sent: SentCall { call, standing: Standing::Waiting { ticket } } }
 }
 
 impl ServiceHandler<'_> {
@@ -117,8 +119,8 @@ impl ServiceHandler<'_> {
             let is_whole = has_all && !self.context.is_cut_off;
             let local = LocalCall { token, call: &call, ticket, list, is_whole };
             match side.degraded.on_lease_call(self.now, local) {
-                Ok(held_as) => pending.held_as = Some(held_as),
-                Err(it) => return self.answer_lease(&pending, LeaseResult::Decided(it, ticket)),
+                Continue(held_as) => pending.held_as = Some(held_as),
+                Break(it) => return self.answer_lease(&pending, LeaseResult::Decided(it, ticket)),
             }
         }
         self.side.leases.pending[usize::from(is_heartbeat)].insert(token, pending);
@@ -139,11 +141,16 @@ impl ServiceHandler<'_> {
     pub(super) fn on_lease_done(&mut self, token: Token, response: LeaseResponse) {
         let LeaseResponse { outcome, date, version, held } = response;
         let (now, leases) = (self.now, &mut self.side.leases);
-        if let Some(call) = &held {
-            self.side.degraded.on_lease_applied(token, call, version);
+        let is_held = held.is_some();
+        if let Some(write) = held {
+            self.side.degraded.on_lease_applied(token, &write.call, version);
+            // The next renewal repairs the loss of any other.
+            if write.call.action == LeaseAction::End {
+                leases.outbox.keep(now.monotonic, write);
+            }
         }
         let Some(pending) = leases.take(token) else {
-            let is_late = held.is_none() && (1..=leases.timed_out).contains(&token.0);
+            let is_late = !is_held && (1..=leases.timed_out).contains(&token.0);
             leases.has_late_response |= is_late && matches!(outcome, LeaseOutcome::Renewed { .. });
             return;
         };
@@ -158,14 +165,10 @@ impl ServiceHandler<'_> {
                 .entry(self.context.identity.slot(service))
                 .or_default()
                 .raise(now.wall_ms, date);
-            if is_write && held.is_none() {
-                // Bounded by its allowance.
-                leases.outbox.push(ConfirmedWrite {
-                    call: call.clone(),
-                    date,
-                    version,
-                    at: now.monotonic,
-                });
+            // New timers must not be applied to an earlier value.
+            if is_write && !is_held && !matches!(call.action, LeaseAction::Retime(_)) {
+                let standing = Standing::Confirmed { date, version, age: Duration::ZERO };
+                leases.outbox.keep(now.monotonic, SentCall { call: Arc::clone(call), standing });
             }
         }
         if is_write && outcome != LeaseOutcome::Unchanged {
@@ -196,8 +199,10 @@ impl ServiceHandler<'_> {
     /// Sends the held writes and the unanswered calls of these slots again, each with the ticket that it had.
     pub(super) fn repeat_lease_calls(&mut self, slots: &BTreeSet<Slot>) {
         let (side, identity) = (&*self.side, &self.context.identity);
-        let held =
-            side.degraded.held_writes(self.now.monotonic).map(|(token, it)| it.into_request(token));
+        let held = side
+            .degraded
+            .held_writes(self.now.monotonic)
+            .map(|(token, sent)| ToData::Lease { token, sent });
         let pending = side.leases.pending.iter().flatten().filter(|(_, it)| it.held_as.is_none());
         let pending = pending.map(|(&token, it)| waiting(token, Arc::clone(&it.call), it.ticket));
         let messages = held.chain(pending).filter(|it| {
@@ -212,8 +217,12 @@ impl ServiceHandler<'_> {
     pub(super) fn isolate_leases(&mut self, slots: &BTreeSet<Slot>) {
         let (side, identity) = (&mut *self.side, &self.context.identity);
         let is_selected = |call: &LeaseCall| slots.contains(&identity.slot(&call.service));
-        for write in side.leases.outbox.writes.iter().filter(|it| is_selected(&it.call)) {
-            side.degraded.schedule(&write.call.service).leases.on_confirmed(self.now, write);
+        for SentCall { call, standing } in side.leases.outbox.stored(self.now.monotonic) {
+            if let Standing::Confirmed { version, .. } = standing
+                && is_selected(&call)
+            {
+                side.degraded.schedule(&call.service).leases.on_confirmed(self.now, &call, version);
+            }
         }
         let [writes, _] = &mut side.leases.pending;
         let interrupted =

@@ -335,7 +335,7 @@ impl ServiceSide {
         if let Some(cluster) = &self.cluster {
             remote_share = cluster.remote_share(node);
             cluster.set_gauges(stats);
-            stats.memory_removals += self.leases.outbox.bytes as u64;
+            stats.memory_removals += (self.leases.outbox.bytes + self.degraded.held_bytes) as u64;
         }
         // The records of services that this node owns are shared with its shard, which counts them.
         let unshared = |bytes: usize| (bytes as f64 * remote_share) as u64;

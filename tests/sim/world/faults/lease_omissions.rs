@@ -15,13 +15,13 @@ const NEW: Standing = Standing::Waiting { ticket: LeaseDate(u64::MAX) };
 /// Returns whether the shard gets the event.
 pub(super) fn passes(rule: OmittedRule, event: &mut Event) -> bool {
     match event {
-        Event::FromSession { message: ToData::Lease { standing, .. }, .. } => {
-            return keeps(rule, standing, Epoch(0));
+        Event::FromSession { message: ToData::Lease { sent, .. }, .. } => {
+            return keeps(rule, &mut sent.standing, Epoch(0));
         }
         Event::Resync { resync, .. } => omit_from_resync(rule, resync, Epoch(0)),
         Event::FromNode { message, .. } => match &mut message.content {
-            PeerPayload::ToData(ToData::Lease { standing, .. }) => {
-                return keeps(rule, standing, message.epoch);
+            PeerPayload::ToData(ToData::Lease { sent, .. }) => {
+                return keeps(rule, &mut sent.standing, message.epoch);
             }
             PeerPayload::Resync(resync) => omit_from_resync(rule, resync, message.epoch),
             PeerPayload::ToReplica(update) => omit_from_replication(rule, update),

@@ -8,8 +8,8 @@ use super::{envelope, kind};
 use crate::deadlines::TimeLeft;
 use crate::exchange::{DatumChange, Denial, OwnerLimit, ToData, ToSession, Token};
 use crate::lease::{
-    LeaseAction, LeaseCall, LeaseDate, LeaseTerms, LeaseTimers, ReplicatedLease, SlotDates,
-    Standing, StoredWrite,
+    LeaseAction, LeaseCall, LeaseDate, LeaseTerms, LeaseTimers, ReplicatedLease, SentCall,
+    SlotDates, Standing,
 };
 use crate::limits;
 use crate::peer_message::samples::{decode_frame, encode_frame, message, publisher, service};
@@ -140,7 +140,7 @@ impl Generator {
         })
     }
 
-    fn stored_write(&mut self) -> StoredWrite {
+    fn stored_write(&mut self) -> SentCall {
         let Publisher { register_id, boxes, zone, .. } = (*self.publisher()).clone();
         let terms = LeaseTerms { boxes, zone, timers: self.timers(), is_healthy: true };
         let call = Arc::new(LeaseCall {
@@ -155,7 +155,7 @@ impl Generator {
             0 => Standing::Held { ticket: date, age, held_for: age },
             _ => Standing::Confirmed { date, version: self.version(), age },
         };
-        StoredWrite { call, standing }
+        SentCall { call, standing }
     }
 
     fn entry(&mut self) -> ReplicationEntry {
@@ -255,9 +255,9 @@ impl Generator {
             ),
             7 => PeerPayload::Sealed { position: to },
             8 => {
-                let StoredWrite { call, standing } = self.stored_write();
+                let sent = self.stored_write();
                 let token = Token(self.number());
-                PeerPayload::ToData(ToData::Lease { token, call, standing })
+                PeerPayload::ToData(ToData::Lease { token, sent })
             }
             9 => PeerPayload::LeaseDates(
                 self.list(|it| (Slot(it.number() as u16), LeaseDate(it.number()))),

@@ -4,11 +4,12 @@
 //! session node that runs, and never times the others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 
 use rollcall_cluster::exchange::{ToData, Token};
 use rollcall_cluster::lease::{
-    LeaseAction, LeaseCall, LeaseDate, LeaseOutcome, LeaseTerms, Standing, StoredWrite,
+    LeaseAction, LeaseCall, LeaseDate, LeaseOutcome, LeaseTerms, SentCall, Standing,
 };
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::RegisterId;
@@ -18,9 +19,8 @@ use rollcall_protocol::model::version::DatumVersion;
 use crate::leases::{
     ClaimOrigin, LeaseKey, claim_for, find_claim, first_timeout, terms_of, with_health,
 };
-use crate::session::service_side::lease_outbox::ConfirmedWrite;
 
-/// Marks a call that no client waits for.
+/// The token of a forwarded heartbeat or an expiry, for which no client waits.
 pub(in crate::session) const UNAWAITED: Token = Token(0);
 
 /// A call that an isolated node serves.
@@ -94,21 +94,27 @@ impl LocalLeases {
             .or_else(|| find(&call.unscoped_id.as_ref().filter(|_| !is_put)?.scoped_to(None)))
     }
 
-    /// Holds a write, and returns its outcome. The outcome of any other call is the error.
+    /// Holds a write, and continues with its outcome. Any other call ends at once.
     pub(super) fn hold(
         &mut self,
         now: Now,
         local: LocalCall<'_>,
-    ) -> Result<LeaseOutcome, LeaseOutcome> {
+    ) -> ControlFlow<LeaseOutcome, LeaseOutcome> {
         let LocalCall { token, call, ticket, list, is_whole } = local;
         let found = self.find(call, list);
-        let key = LeaseKey::of(found.as_ref().map_or(&call.id, |claim| &claim.register_id));
+        let keyless = found.as_ref().filter(|it| !LeaseKey::of(&call.id).matches(&it.register_id));
+        let call = &keyless.map_or_else(|| Arc::clone(call), |it| Arc::new(call.about(it)));
+        let (key, local) = (LeaseKey::of(&call.id), LocalCall { call, ..local });
         let change = self.leases.get(&key).map(|it| it.change);
         let is_retry = matches!(change, Some(Change::Held { has_replaced: true, .. }));
         let outcome = match (&call.action, &found) {
-            (LeaseAction::Heartbeat(_), Some(claim)) => return Err(self.renew(now, local, claim)),
-            (LeaseAction::Heartbeat(None), None) if is_whole => return Err(LeaseOutcome::Unknown),
-            (LeaseAction::Heartbeat(None), None) => return Err(LeaseOutcome::Stale),
+            (LeaseAction::Heartbeat(_), Some(claim)) => {
+                return Break(self.renew(now, local, claim));
+            }
+            (LeaseAction::Heartbeat(None), None) if is_whole => {
+                return Break(LeaseOutcome::Unknown);
+            }
+            (LeaseAction::Heartbeat(None), None) => return Break(LeaseOutcome::Stale),
             (LeaseAction::Put(new), Some(it)) if it.boxes == new.boxes && !is_retry => {
                 LeaseOutcome::Unchanged
             }
@@ -117,9 +123,11 @@ impl LocalLeases {
             (_, None) if is_whole => LeaseOutcome::Unknown,
             _ => LeaseOutcome::Ended,
         };
-        let call = match (call.action.terms(), change) {
+        let call = match (&call.action, change) {
             // The owner may still have a lease that has ended here. It would take a heartbeat for a renewal of that.
-            (Some(it), Some(Change::Held { .. })) => call.with_action(LeaseAction::Put(it.clone())),
+            (LeaseAction::Heartbeat(Some(it)), Some(Change::Held { .. })) => {
+                call.with_action(LeaseAction::Put(it.clone()))
+            }
             _ => Arc::clone(call),
         };
         let (at, has_replaced) = (now.monotonic, outcome == LeaseOutcome::Changed);
@@ -127,7 +135,7 @@ impl LocalLeases {
         let mut lease = LocalLease::new(now, &call, found.as_deref(), held);
         (lease.ticket, lease.timer) = (ticket, call.action.terms().map(|it| (it.clone(), at)));
         self.waiting.push((token, key.clone(), self.leases.insert(key, lease)));
-        Ok(outcome)
+        Continue(outcome)
     }
 
     fn renew(&mut self, now: Now, local: LocalCall<'_>, claim: &Arc<Publisher>) -> LeaseOutcome {
@@ -143,27 +151,29 @@ impl LocalLeases {
     }
 
     /// Shows a write that an owner has confirmed just before the isolation. The last known list may lack it.
-    pub(in crate::session) fn on_confirmed(&mut self, now: Now, write: &ConfirmedWrite) {
-        let (key, change) = (LeaseKey::of(&write.call.id), Change::AppliedIn(write.version));
-        let is_held = self.leases.get(&key).is_some_and(LocalLease::is_held);
-        if !is_held && !matches!(write.call.action, LeaseAction::Retime(_)) {
-            self.leases.insert(key, LocalLease::new(now, &write.call, None, change));
+    pub(in crate::session) fn on_confirmed(
+        &mut self,
+        now: Now,
+        call: &Arc<LeaseCall>,
+        version: DatumVersion,
+    ) {
+        let key = LeaseKey::of(&call.id);
+        if !self.leases.get(&key).is_some_and(LocalLease::is_held) {
+            self.leases.insert(key, LocalLease::new(now, call, None, Change::AppliedIn(version)));
         }
     }
 
     /// The owner has decided on a held write.
     pub(super) fn on_applied(&mut self, token: Token, call: &LeaseCall, version: DatumVersion) {
-        for id in call.unscoped_id.iter().map(|id| id.scoped_to(None)).chain([call.id.clone()]) {
-            if let Some(lease) = self.leases.get_mut(&LeaseKey::of(&id))
-                && matches!(lease.change, Change::Held { token: held, .. } if held == token)
-            {
-                lease.change = Change::AppliedIn(version);
-            }
+        if let Some(lease) = self.leases.get_mut(&LeaseKey::of(&call.id))
+            && matches!(lease.change, Change::Held { token: held, .. } if held == token)
+        {
+            lease.change = Change::AppliedIn(version);
         }
     }
 
     /// The writes that the owner has yet to get.
-    pub(super) fn held(&self, now: Instant) -> impl Iterator<Item = (Token, StoredWrite)> {
+    pub(super) fn held(&self, now: Instant) -> impl Iterator<Item = (Token, SentCall)> {
         self.leases.values().filter_map(move |lease| lease.held(now))
     }
 
@@ -238,7 +248,7 @@ impl LocalLeases {
             let claim = lease.and_then(|lease| lease.claim.as_ref());
             let has_room = claim.is_none_or(|claim| !omitted.contains(&claim.register_id));
             let held = lease.and_then(|it| it.held(now)).filter(|it| has_room && it.0 == *token);
-            held.into_iter().for_each(|(token, write)| send(write.into_request(token)));
+            held.into_iter().for_each(|(token, sent)| send(ToData::Lease { token, sent }));
             (*token, has_room)
         }));
         let waiting = std::mem::take(&mut self.waiting).into_iter().zip(&decided);
@@ -261,13 +271,13 @@ impl LocalLease {
         matches!(self.change, Change::Held { .. })
     }
 
-    fn held(&self, now: Instant) -> Option<(Token, StoredWrite)> {
+    fn held(&self, now: Instant) -> Option<(Token, SentCall)> {
         let Change::Held { token, ticket, at, .. } = self.change else {
             return None;
         };
         let age = now.since(self.timer.as_ref().map_or(at, |&(_, renewed_at)| renewed_at));
         let standing = Standing::Held { ticket, age, held_for: now.since(at) };
-        Some((token, StoredWrite { call: Arc::clone(&self.call), standing }))
+        Some((token, SentCall { call: Arc::clone(&self.call), standing }))
     }
 
     fn set_health(&mut self, is_healthy: bool) {
