@@ -7,6 +7,7 @@ use rollcall_tests::cluster::leader;
 use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, services, subscribers, wait_until_settled,
 };
+use rollcall_tests::config_store::{self, GROUP, LongPoll};
 use rollcall_tests::health::{
     assert_unready, is_ready, named_servers, status, wait_for_fault, wait_until_healthy,
 };
@@ -204,4 +205,30 @@ fn short_partitions_hide_no_http_provider() {
         eventually("every lease is counted once", || published() == PROVIDERS as u64);
         eventually("every provider is listed", || listed() == PROVIDERS);
     }
+}
+
+/// An HTTP SDK reads a notified entry at any node, and another one may still have the older content.
+#[test]
+fn a_node_that_catches_up_reports_only_the_entries_whose_content_a_poll_lacks() {
+    let site = Site::new(false);
+    let (majority, isolated) = (&site.nodes[0], &site.nodes[2]);
+    let publish =
+        |content| ["read", "missed"].map(|it| config_store::publish(majority, it, content));
+    let md5 = || config_store::get(majority, "read").header("content-md5").unwrap().to_owned();
+    publish("old");
+    eventually("the entries arrive", || config_store::get(isolated, "missed").body == "old");
+    let old = md5();
+    site.isolate();
+    eventually("the node notices", || !is_ready(isolated));
+    publish("new");
+    let form =
+        format!("Listening-Configs=read%02{GROUP}%02{}%01missed%02{GROUP}%02{old}%01", md5());
+    let held = || LongPoll::with_timeout(isolated.nacos(), &form, 1_000).finish().0;
+    eventually("polls are held again", || held() == 200);
+    let poll = LongPoll::begin(isolated.nacos(), &form);
+    eventually("the poll waits", || isolated.metric("rollcall_config_long_polls") == 1);
+
+    site.heal();
+
+    assert_eq!(poll.finish(), (200, format!("missed%02{GROUP}%01\n")));
 }

@@ -47,7 +47,7 @@ use crate::transfers::off_core_if_large;
 
 pub(crate) use archives::{ImportFailure, ImportOutcome, ImportUpload};
 pub(crate) use by_id::{CloneItem, CloneRequest};
-pub(crate) use listeners::ListenerDriver;
+pub(crate) use listeners::{ListenerDriver, PolledEntries};
 
 /// The memory of a key with names of the usual length.
 const KEY_BYTES: usize = 2 * size_of::<ConfigKey>();

@@ -145,22 +145,39 @@ pub(crate) struct ConfigPoll {
     number: u64,
     woken: oneshot::Receiver<()>,
     client: IpAddr,
-    /// Whether the client may have newer content than this node.
-    is_unverified: bool,
+    /// The request, if the client may have newer content than this node.
+    unverified: Option<Box<PolledEntries>>,
+}
+
+/// What a long poll has asked for.
+pub(crate) struct PolledEntries {
+    pub(crate) caller: Caller,
+    pub(crate) client: GrayClient,
+    pub(crate) listened: Vec<ListenedConfig>,
 }
 
 impl ConfigPoll {
     /// Returns the entries that have changed, as soon as there is one, or none after `timeout`.
     /// Fails if the node asks its clients to move, or the client has lost its permission.
     pub(crate) async fn changes(mut self, timeout: Duration) -> Result<Vec<ConfigName>, Refusal> {
-        if rt::timeout(timeout, &mut self.woken).await.is_some() && self.is_unverified {
+        if rt::timeout(timeout, &mut self.woken).await.is_some() && self.unverified.is_some() {
             self.configs.gateway.refuse_if_moving()?;
             self.configs.control.catch_up(self.client).await?;
         }
         let driver = &self.configs.listeners;
         let (id, now) = (ListenerId::Poll(self.number), CoreClock::monotonic());
         let due = iter::from_fn(|| driver.table.borrow_mut().next_notification(id, now));
-        let due: Vec<_> = due.map(|it| it.key).collect();
+        let mut due: Vec<_> = due.map(|it| it.key).collect();
+        // This node may now have the client's content. A notification would make the client read it again, at any node, and so
+        // at one that still lags.
+        if let Some(polled) = self.unverified.as_deref().filter(|_| !due.is_empty()) {
+            let compared =
+                self.configs.listen_request(&polled.caller, &polled.client, &polled.listened)?;
+            let (names, store) = (compared.changed(), self.configs.current());
+            let differing =
+                BTreeSet::from_iter(names.iter().flat_map(|it| ListenKey::of(&store, it)));
+            due.retain(|it| differing.contains(it));
+        }
         // The end of a lag and a granted permission also wake the listens of entries that have never existed.
         let unseen = due.iter().map(|it| &it.key).filter(|it| !driver.table().was_stored(it));
         let unseen = unseen.cloned().collect();
@@ -308,7 +325,7 @@ impl ClientConfigs {
     /// Starts a long poll.
     pub(crate) fn poll_configs(
         self: &Rc<Self>,
-        client: IpAddr,
+        polled: PolledEntries,
         request: &ListenRequest,
     ) -> Result<ConfigPoll, Refusal> {
         self.gateway.refuse_if_moving()?;
@@ -321,8 +338,8 @@ impl ClientConfigs {
             configs: Rc::clone(self),
             number,
             woken,
-            client,
-            is_unverified: !request.changed().is_empty(),
+            client: polled.caller.peer.ip(),
+            unverified: (!request.changed().is_empty()).then(|| Box::new(polled)),
         })
     }
 

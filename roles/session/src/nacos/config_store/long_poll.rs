@@ -17,6 +17,7 @@ use super::ConfigStoreHandler;
 use super::parameters::{gray_client, header};
 use super::responses::{text_response, uncached};
 use crate::auth::ClientAuth;
+use crate::config_store::PolledEntries;
 use crate::http_error::HttpError;
 use crate::nacos::http::{RoutedRequest, malformed};
 
@@ -54,7 +55,8 @@ impl ConfigStoreHandler {
         let wait = long_poll::wait_of(timeout);
         let wait =
             wait.ok_or_else(|| malformed(format!("header {TIMEOUT_HEADER} must be a number")))?;
-        let poll = self.configs.poll_configs(request.caller.peer.ip(), &compared)?;
+        let polled = PolledEntries { caller: request.caller.clone(), client, listened };
+        let poll = self.configs.poll_configs(polled, &compared)?;
         let (auth, peer) = (Rc::clone(&self.auth), request.caller.peer);
         Ok(HttpBody::deferred(response(&[]), async move {
             Some(match poll.changes(wait).await {
