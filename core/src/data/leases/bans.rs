@@ -70,9 +70,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
 
     pub(super) fn revoke_certificates(&mut self, is_revoked: IsRevoked) {
         let certificates = &mut self.state.leases.bans.certificates;
-        // A registration that is under way gets the time of its arrival.
-        let until_ms = self.now.wall_ms + limits::REGISTRATION_RESPONSE_TIMEOUT.as_millis() as u64;
-        certificates.push_front((until_ms, is_revoked));
+        certificates.push_front((self.now.wall_ms, is_revoked));
         certificates.truncate(limits::LEASE_BANS_MAX);
         self.end_all(Bans::cause);
     }

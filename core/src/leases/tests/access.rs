@@ -324,18 +324,15 @@ fn a_certificate_stays_revoked_through_another_revocation_during_a_move() {
 }
 
 #[test]
-fn a_registration_that_is_under_way_does_not_outlast_its_certificate() {
+fn the_next_certificate_with_a_revoked_name_registers_at_once() {
     let (mut cluster, holder) = (TestCluster::new(), holder_of(Principal::certificate("a")));
-    cluster.delayed.insert((D, A));
-    let call = cluster.enqueue(D, &holder, put("one", 600));
+    cluster.must_send_as(D, &holder, put("revoked", 600));
     revoke_certificate_a(&mut cluster);
-    cluster.wait(5_000);
+    cluster.wait(1);
 
-    cluster.release();
+    cluster.must_send_as(D, &holder, put("next", 600));
 
-    assert_eq!(cluster.response(call), Some(UNAVAILABLE));
-    cluster.wait(4_000);
-    cluster.must_send_as(D, &holder, put("renewed certificate", 600));
+    assert_eq!(cluster.listed(), ["next"]);
 }
 
 #[test]
