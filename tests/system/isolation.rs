@@ -214,7 +214,8 @@ fn a_node_that_catches_up_reports_only_the_entries_whose_content_a_poll_lacks() 
     let (majority, isolated) = (&site.nodes[0], &site.nodes[2]);
     let publish =
         |content| ["read", "missed"].map(|it| config_store::publish(majority, it, content));
-    let md5 = || config_store::get(majority, "read").header("content-md5").unwrap().to_owned();
+    let md5 =
+        || config_store::get(majority, "read").header("content-md5").expect("an MD5").to_owned();
     publish("old");
     eventually("the entries arrive", || config_store::get(isolated, "missed").body == "old");
     let old = md5();
