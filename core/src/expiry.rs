@@ -22,8 +22,8 @@
 //!   Python instance with time left.
 //! - A node is starved of CPU, and one of the core's data links has been silent for 2 s, so renewals may wait for a
 //!   slow failover.
-//! - The core's node is cut off, or cannot reach the first replica of a lease. Its leases then get a grace period
-//!   after that ends, and no cap applies.
+//! - The core's node is cut off from a session node, or cannot reach the first replica of a lease. Its leases then get a
+//!   grace period after that ends, and no cap applies.
 //!
 //! A planned move of a slot is no obstacle.
 

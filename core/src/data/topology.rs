@@ -31,7 +31,7 @@ pub(super) trait Topology {
         0
     }
 
-    /// Whether no client can be heard, or no change of a service can take effect because a replica is unreachable.
+    /// Whether some clients cannot be heard, or no change of a service can take effect because a replica is unreachable.
     fn is_blocked(&self, _: &DataInfoId, _unreachable: &[NodeId]) -> bool {
         false
     }

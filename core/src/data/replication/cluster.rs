@@ -421,7 +421,11 @@ impl Topology for ShardCluster {
     fn is_blocked(&self, data_info_id: &DataInfoId, unreachable: &[NodeId]) -> bool {
         let row = self.table.row(self.table.slot_of(data_info_id));
         let mut awaited = row.first_replica.into_iter().chain(row.learner().map(|it| it.node));
-        self.table.sessions().is_empty() || awaited.any(|node| unreachable.contains(&node))
+        // A node with the session role knows whether the others have exited, and reports that it is cut off otherwise.
+        let sessions = self.table.sessions();
+        let lacks_session = self.table.session(self.identity.me.node).is_none()
+            && sessions.iter().any(|it| unreachable.contains(&it.node));
+        sessions.is_empty() || lacks_session || awaited.any(|node| unreachable.contains(&node))
     }
 
     fn send_at_once(

@@ -80,6 +80,8 @@ pub(super) struct TestCluster {
     nodes: BTreeMap<NodeId, Node>,
     /// Empty on a single node.
     members: BTreeMap<NodeId, Incarnation>,
+    /// The member that lacks the session role.
+    data_node: Option<NodeId>,
     row: SlotRow,
     table_version: TableVersion,
     /// The links that drop their messages, by sender and receiver.
@@ -192,6 +194,7 @@ impl TestCluster {
             now: nodes[&A].engine.now(),
             nodes,
             members: BTreeMap::new(),
+            data_node: None,
             row: row(&[A]),
             table_version: TableVersion::default(),
             cut: BTreeSet::new(),
@@ -402,11 +405,18 @@ impl TestCluster {
         self.commit_table();
     }
 
+    pub(super) fn remove_session_role(&mut self, node: NodeId) {
+        self.data_node = Some(node);
+        self.commit_table();
+    }
+
     fn commit_table(&mut self) {
         self.table_version = self.table_version.next();
         let members = Vec::from_iter(self.members.iter().map(|(&id, &it)| member(id, it)));
-        let sessions =
-            members.iter().map(|it| SessionNode { node: it.id, incarnation: it.incarnation });
+        let sessions = members
+            .iter()
+            .filter(|it| Some(it.id) != self.data_node)
+            .map(|it| SessionNode { node: it.id, incarnation: it.incarnation });
         let (sessions, rows) = (sessions.collect(), vec![self.row.clone(); 2]);
         let table = Arc::new(SlotTable::new(self.table_version, members.clone(), sessions, rows));
         let view = ClusterView { cores: 1, is_cluster: true, has_peers: true, is_isolated: false };

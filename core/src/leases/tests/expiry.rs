@@ -255,3 +255,19 @@ fn a_round_of_timeouts_removes_a_bounded_number_of_leases_and_only_those_that_ar
     node.run();
     assert_eq!(node.listed().len(), count);
 }
+
+#[test]
+fn a_data_node_expires_no_lease_while_it_is_cut_off_from_a_session_node() {
+    let mut cluster = TestCluster::new();
+    cluster.remove_session_role(A);
+    cluster.must_send(D, put("one", 20));
+    cluster.cut(D);
+    cluster.node(A).engine.set_unreachable(&[D]);
+
+    cluster.wait(300_000);
+    assert_eq!(cluster.listed(), ["one"]);
+
+    cluster.node(A).engine.set_unreachable(&[]);
+    cluster.wait(31_000);
+    assert_eq!(cluster.listed(), NOTHING);
+}
