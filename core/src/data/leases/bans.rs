@@ -35,6 +35,12 @@ pub(in crate::data) struct Bans {
 }
 
 impl Bans {
+    /// Takes the current keys. A frozen shard gets them too, although it gets no change.
+    pub(super) fn set_keys(&mut self, keys: Guard) {
+        self.changes.iter_mut().for_each(|(_, change)| change.after = keys.clone());
+        self.keys = keys;
+    }
+
     /// Why a lease may not exist.
     pub(super) fn cause(&self, (service, claim, caller): Holding<'_>) -> Option<Cause> {
         let has_lost_key =
@@ -60,7 +66,6 @@ impl<T: Topology> LeaseWriter<'_, T> {
 
     pub(in crate::data) fn revoke_keys(&mut self, change: KeyChange) {
         let changes = &mut self.state.leases.bans.changes;
-        changes.iter_mut().for_each(|(_, earlier)| earlier.after = change.after.clone());
         if changes.len() == limits::LEASE_BANS_MAX {
             changes.remove(1);
         }

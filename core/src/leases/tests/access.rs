@@ -373,3 +373,17 @@ fn an_isolated_node_holds_the_end_of_a_keyless_lease_and_its_registration_with_a
 
     assert_eq!(cluster.listed(), [V2]);
 }
+
+#[test]
+fn a_key_that_has_returned_registers_although_the_shard_has_missed_that_change() {
+    let mut node = TestCluster::single();
+    set_keys(&mut node, &keys(&["a", "b"]));
+    set_keys(&mut node, &keys(&["b"]));
+
+    node.update_all(|it| {
+        it.table.set_guard(keys(&["a", "b"]));
+        it.engine.data_mut().set_keys(keys(&["a", "b"]));
+    });
+
+    assert_eq!(node.send_as(A, &with_key("a"), register(V1)), REGISTERED);
+}
