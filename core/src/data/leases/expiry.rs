@@ -23,6 +23,8 @@ pub(crate) struct RenewalConditions {
     is_cut_off: bool,
     /// Empty unless this node is isolated.
     unreachable: Vec<NodeId>,
+    /// The peers that have missed a heartbeat. This node may be isolated, and not know yet.
+    pub(crate) silent: Vec<NodeId>,
     /// When a node to which renewals may have gone was last lost. It can be this one.
     pub(in crate::data) lost_at: Option<Instant>,
     /// When the first session node returned, and the least time that clients have from then on.
@@ -114,7 +116,8 @@ impl<T: Topology> LeaseWriter<'_, T> {
         };
         let conditions = &table.conditions;
         if conditions.due_at(lease.deadline) <= now {
-            let is_blocked = self.topology.is_blocked(&key.0, &conditions.unreachable);
+            let lost = [&conditions.unreachable, &conditions.silent];
+            let is_blocked = lost.into_iter().any(|it| self.topology.is_blocked(&key.0, it));
             conditions.postpone(now, lease, is_blocked || conditions.is_cut_off);
         }
         match conditions.unhealthy_time(lease) {

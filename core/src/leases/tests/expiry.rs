@@ -271,3 +271,18 @@ fn a_data_node_expires_no_lease_while_it_is_cut_off_from_a_session_node() {
     cluster.wait(31_000);
     assert_eq!(cluster.listed(), NOTHING);
 }
+
+#[test]
+fn an_owner_that_has_yet_to_notice_its_isolation_marks_no_instance_for_its_subscribers() {
+    let mut cluster = TestCluster::new();
+    cluster.watch(A);
+    cluster.must_send(D, register(ADDRESS));
+    cluster.wait(7_000);
+    cluster.cut(A);
+    cluster.node(A).engine.set_silent_peers(vec![B, C, D]);
+    cluster.wait(9_000);
+
+    cluster.isolate(A, true);
+
+    assert_eq!(cluster.pushed(A), [ADDRESS]);
+}
