@@ -170,6 +170,7 @@ impl Data {
     /// Sets the session nodes that were lost without closing their connections.
     pub(crate) fn set_silent_sessions(&mut self, now: Now, silent: &[AbsentNode]) {
         self.state.retention.set_silent_sessions(now, silent);
+        self.state.leases.conditions.may_be_split = silent.len() > 1;
     }
 
     /// Sets whether grace periods are paused. While they are, none of them removes a publisher.

@@ -320,7 +320,7 @@ impl<O: Observer> Engine<O> {
 
     /// Sets the peers that have missed a heartbeat. The lists that they own may be out of date here.
     pub(crate) fn set_silent_peers(&mut self, nodes: Vec<NodeId>) {
-        self.data.renewal_conditions().silent.clone_from(&nodes);
+        self.data.renewal_conditions().set_silent(self.now.monotonic, &nodes);
         self.session.set_silent_peers(nodes);
     }
 

@@ -13,7 +13,7 @@
 //! - A node refuses registrations or connections, or is 2 s behind with admitting connections or reading its
 //!   sockets.
 //! - HTTP requests wait 1 s or more, or an owner takes that long to answer a heartbeat.
-//! - A session node with broken links is still a member.
+//! - A session node with broken links is still a member, or has just been removed.
 //!
 //! These protect only the providers that one core times:
 //!
@@ -23,7 +23,7 @@
 //! - A node is starved of CPU, and one of the core's data links has been silent for 2 s, so renewals may wait for a
 //!   slow failover.
 //! - The core's node is cut off from a session node, or cannot reach the first replica of a lease. Its leases then get a
-//!   grace period after that ends, and no cap applies.
+//!   grace period after that ends, and no cap applies. A peer that is only silent counts as unreachable up to the cap.
 //!
 //! A planned move of a slot is no obstacle.
 

@@ -23,8 +23,8 @@
 //! 7. **Outbox.** A session keeps each confirmed write for a while, and sends it in its resyncs. The later date wins. This covers
 //!    the loss of an owner together with its first replica.
 //! 8. **Isolation.** An isolated node holds each write with its ticket, and shows it in its degraded lists. When it heals, rule 2
-//!    decides. A held registration keeps the lease's date, so among isolated nodes a deregistration wins,
-//!    and otherwise the registration that was held for the shortest time.
+//!    decides. Of two held writes, the one that was held for the shorter time wins, and in doubt a deregistration. A held write
+//!    also replaces what a slot has recovered from copies that had stopped before it.
 //!
 //! This module has what all those places share.
 
@@ -40,8 +40,7 @@ pub(crate) use claim::{
 };
 pub(crate) use request::first_timeout;
 pub use request::{LeaseReply, LeaseRequest};
-pub(crate) use ticket::KnownDate;
-pub use ticket::{LeaseAttempt, LeaseResult};
+pub use ticket::{KnownDate, LeaseAttempt, LeaseResult};
 
 #[cfg(test)]
 mod tests;

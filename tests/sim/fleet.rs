@@ -368,3 +368,34 @@ fn rare_sequences_of_faults_stay_within_the_known_limits() {
         54_001_750, 55_001_468, 55_006_667, 56_010_080, 56_018_386, 60_017_984,
     ]);
 }
+
+#[test]
+fn a_key_that_returns_at_once_is_accepted() {
+    soak_seeds_hold(&[2_830_000_856, 2_830_001_492]);
+}
+
+#[test]
+fn a_held_write_replaces_what_the_journals_had() {
+    soak_seeds_hold(&[2_830_001_006, 2_830_008_442]);
+}
+
+#[test]
+fn a_registration_follows_a_deregistration_at_another_isolated_node() {
+    soak_seeds_hold(&[2_820_000_423]);
+}
+
+#[test]
+fn a_change_that_has_waited_for_a_stall_replaces_the_claim_of_a_closed_connection() {
+    soak_seeds_hold(&[2_820_001_040]);
+}
+
+#[test]
+fn a_provider_stays_while_its_requests_reach_nodes_that_were_removed() {
+    soak_seeds_hold(&[2_830_002_080, 2_830_007_971, 2_830_008_716]);
+}
+
+#[test]
+fn versions_keep_rising_if_only_a_damaged_copy_returns_in_time() {
+    let ran = crate::world::run_power_losses(2_830_000_710, None);
+    ran.unwrap_or_else(|what| panic!("{what}"));
+}

@@ -174,9 +174,14 @@ pub struct ClaimReport {
 /// The content of a [`ClaimReport`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClaimEvent {
-    /// The client has changed the session's claim with this precedence through another node. If this
-    /// is lost, the claim of a closed connection ends with its grace period.
-    Replaced(Precedence),
+    /// The client has changed the session's claim through another node. If this is lost, the
+    /// claim of a closed connection ends with its grace period.
+    Replaced {
+        /// The precedence of the session's claim.
+        claim: Precedence,
+        /// The change may have waited this long to be read, so a younger claim stays.
+        waited_ms: u64,
+    },
     /// A version above that of the session's claim was removed.
     Superseded {
         /// The version of the session's claim.

@@ -143,7 +143,7 @@ impl LeaseCall {
 pub enum Standing {
     /// Its client waits. It applies unless the lease was written after the ticket.
     Waiting { ticket: LeaseDate },
-    /// An isolated node has answered it, `held_for` ago. It applies under the same condition. `age` counts from the last request.
+    /// An isolated node has read it `held_for` ago, and answered it. `age` counts from the client's last request.
     Held { ticket: LeaseDate, age: Duration, held_for: Duration },
     /// An owner has confirmed it, in the list with this version. It applies if the lease has an earlier date.
     Confirmed { date: LeaseDate, version: DatumVersion, age: Duration },
@@ -154,6 +154,15 @@ pub enum Standing {
 pub struct SentCall {
     pub call: Arc<LeaseCall>,
     pub standing: Standing,
+}
+
+impl SentCall {
+    /// Adds the time in a queue to a held write.
+    pub fn on_waited(&mut self, waited: Duration) {
+        if let Standing::Held { held_for, .. } = &mut self.standing {
+            *held_for = held_for.saturating_add(waited);
+        }
+    }
 }
 
 /// What a call has done.

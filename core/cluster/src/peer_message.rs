@@ -29,6 +29,26 @@ pub use retained::RetainedEntry;
 pub use retained::RetainedPuts;
 pub use stream::{MalformedPeerFrame, PeerDecoder, PeerEncoder};
 
+/// How far a previous replica's copy of a slot has come. Its lists do not show that if they are damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyProgress {
+    /// The highest version of a list.
+    pub version: DatumVersion,
+    /// The latest date of a lease.
+    pub lease_date: LeaseDate,
+    /// For how long the copy has had that date.
+    pub lease_date_age_ms: u64,
+}
+
+impl CopyProgress {
+    /// That of a copy without any write.
+    pub const NONE: Self = Self {
+        version: DatumVersion::UNKNOWN,
+        lease_date: LeaseDate::LOWEST,
+        lease_date_age_ms: 0,
+    };
+}
+
 /// A message between two nodes. Messages from one node to another about one slot arrive in order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename = "Parcel")]
@@ -97,10 +117,9 @@ pub enum PeerPayload {
         /// The owner's highest version in the slot.
         above: DatumVersion,
     },
-    /// Previous replica to owner: the lists newer than the owner's, and the latest date of a lease. If lost, they are
-    /// requested again.
+    /// Previous replica to owner: the lists newer than the owner's. If lost, they are requested again.
     #[serde(rename = "Kept")]
-    RecoveryResponse(Vec<VisibleList>, LeaseDate),
+    RecoveryResponse(Vec<VisibleList>, CopyProgress),
     /// Any node to an owner: whether its memory budget is full. It is repeated while that is so,
     /// and expires otherwise.
     MemoryStatus {

@@ -43,6 +43,7 @@ use rollcall_protocol::model::version::{DatumVersion, Reservation, VersionClock}
 use super::Effect;
 use super::report::DataReport;
 use super::store::DatumStore;
+use crate::leases::KnownDate;
 use crate::limits;
 use active_segment::ActiveSegment;
 use background::JournalTask;
@@ -89,7 +90,7 @@ pub struct Journal {
     seal: Seal,
     reports: Vec<DataReport>,
     /// The latest date of the leases in each slot. Each new segment starts with them.
-    lease_dates: BTreeMap<u64, LeaseDate>,
+    lease_dates: BTreeMap<u64, KnownDate>,
     /// Bytes written so far.
     written_bytes: u64,
 }
@@ -333,24 +334,25 @@ impl Journal {
     }
 
     /// Takes a date that was replayed.
-    pub(super) fn restore_lease_date(&mut self, slot_start: u64, date: LeaseDate) {
-        self.lease_dates.insert(slot_start, date);
+    pub(super) fn restore_lease_date(&mut self, slot_start: u64, known: KnownDate) {
+        self.lease_dates.insert(slot_start, known);
     }
 
     /// Records that the journal has all writes of leases in a slot up to this date.
     #[inline]
-    pub(super) fn raise_lease_date(&mut self, slot_start: u64, date: LeaseDate) {
-        if date > LeaseDate::LOWEST && self.lease_dates.get(&slot_start) < Some(&date) {
-            self.lease_dates.insert(slot_start, date);
-            self.append(&JournalEntry::LeaseDate { slot_start, date }, DatumVersion::UNKNOWN);
+    pub(super) fn raise_lease_date(&mut self, now_ms: u64, slot_start: u64, date: LeaseDate) {
+        if date > self.lease_dates.get(&slot_start).map_or(LeaseDate::LOWEST, |it| it.date) {
+            let known = KnownDate { date, since_ms: now_ms };
+            self.lease_dates.insert(slot_start, known);
+            self.append(&JournalEntry::LeaseDate { slot_start, known }, DatumVersion::UNKNOWN);
         }
     }
 
     /// Voids the date of a slot.
     pub(super) fn drop_lease_date(&mut self, slot_start: u64) {
         if self.lease_dates.remove(&slot_start).is_some() {
-            let date = LeaseDate::LOWEST;
-            self.append(&JournalEntry::LeaseDate { slot_start, date }, DatumVersion::UNKNOWN);
+            let known = KnownDate::default();
+            self.append(&JournalEntry::LeaseDate { slot_start, known }, DatumVersion::UNKNOWN);
         }
     }
 

@@ -17,7 +17,6 @@ mod writer;
 use std::sync::Arc;
 
 use rollcall_cluster::admission::connections::Admission;
-use rollcall_cluster::lease::LeaseDate;
 use rollcall_protocol::machine::Now;
 
 use super::Data;
@@ -38,7 +37,7 @@ impl Data {
     }
 
     /// Loads the latest date of each slot from the journal. It becomes the date of all leases in that slot.
-    pub fn recover_lease_dates(&mut self, dates: impl IntoIterator<Item = (u64, LeaseDate)>) {
+    pub fn recover_lease_dates(&mut self, dates: impl IntoIterator<Item = (u64, KnownDate)>) {
         for (slot_start, date) in dates {
             self.state.leases.dates.restore(slot_start, date);
             self.state.journal.restore_lease_date(slot_start, date);

@@ -43,7 +43,7 @@ use rollcall_cluster::deadlines::SlotDeadlines;
 use rollcall_cluster::exchange::ToData;
 use rollcall_cluster::fence::{Fence, FenceVerdict};
 use rollcall_cluster::lease::SlotDates;
-use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
+use rollcall_cluster::peer_message::{CopyProgress, PeerMessage, PeerPayload};
 use rollcall_cluster::replication::ToReplica;
 use rollcall_cluster::resend;
 use rollcall_cluster::resync::VisibleList;
@@ -239,9 +239,11 @@ impl<'a> Replicator<'a> {
             }
             PeerPayload::ReplicaGap(gap) => self.sender().on_gap(node, slot, gap, out),
             PeerPayload::Sealed { position } => self.takeover().on_sealed(now, slot, position, out),
-            PeerPayload::RecoveryRequest { above } => self.on_lists_request(node, slot, above, out),
-            PeerPayload::RecoveryResponse(lists, lease_date) => {
-                self.takeover().on_lists(now, node, slot, lists, lease_date, out)
+            PeerPayload::RecoveryRequest { above } => {
+                self.on_lists_request(now, node, slot, above, out)
+            }
+            PeerPayload::RecoveryResponse(lists, progress) => {
+                self.takeover().on_lists(now, node, slot, lists, progress, out)
             }
             PeerPayload::MemoryStatus { exceeded_limit } => {
                 let memory = &mut self.cluster.memory;
@@ -357,6 +359,7 @@ impl<'a> Replicator<'a> {
     /// Sends the new owner of a slot the lists that this node has above a version.
     fn on_lists_request(
         &self,
+        now: Now,
         owner: NodeId,
         slot: Slot,
         above: DatumVersion,
@@ -368,7 +371,15 @@ impl<'a> Replicator<'a> {
             OwnCopy::Damaged => DatumVersion::UNKNOWN.successor(),
             OwnCopy::AsRecorded | OwnCopy::Unsynced => DatumVersion::MAX,
         };
-        let lists = datums.ids_in_slot(slot).into_iter().filter_map(|data_info_id| {
+        let services = datums.ids_in_slot(slot);
+        let versions = services.iter().filter_map(|it| Some(datums.get(it)?.version()));
+        let known = self.state.leases.dates.known(self.cluster.start_of(slot));
+        let progress = CopyProgress {
+            version: versions.max().unwrap_or(DatumVersion::UNKNOWN),
+            lease_date: known.date,
+            lease_date_age_ms: now.wall_ms.saturating_sub(known.since_ms),
+        };
+        let lists = services.into_iter().filter_map(|data_info_id| {
             let datum = datums.get(&data_info_id).filter(|it| it.version() > above)?;
             Some(VisibleList {
                 data_info_id,
@@ -377,8 +388,7 @@ impl<'a> Replicator<'a> {
             })
         });
         let epoch = self.cluster.table.row(slot).epoch;
-        let lease_date = self.state.leases.dates.export(self.cluster.start_of(slot)).latest;
-        let content = PeerPayload::RecoveryResponse(lists.collect(), lease_date);
+        let content = PeerPayload::RecoveryResponse(lists.collect(), progress);
         out.push(self.cluster.to_peer(owner, slot, epoch, content));
     }
 

@@ -7,18 +7,14 @@ use rollcall_cluster::lease::{LeaseCall, LeaseDate, LeaseOutcome};
 use crate::limits;
 
 /// The latest date of a slot that has reached this core.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct KnownDate {
-    date: LeaseDate,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct KnownDate {
+    pub(crate) date: LeaseDate,
     /// When it arrived, in Unix milliseconds. Each core has a monotonic clock of its own.
-    since_ms: u64,
+    pub(crate) since_ms: u64,
 }
 
 impl KnownDate {
-    pub(crate) fn date(self) -> LeaseDate {
-        self.date
-    }
-
     pub(crate) fn raise(&mut self, now_ms: u64, date: LeaseDate) {
         if date > self.date {
             *self = Self { date, since_ms: now_ms };

@@ -31,6 +31,7 @@ impl<H: TableHost> VirtualConnections<H> {
 
     fn admit_lease(&mut self, by: &Caller, request: LeaseRequest) -> Result<LeaseAttempt, Refusal> {
         let grant = self.options.guard.authorize(by, Permission::Publish, request.service())?;
+        self.refuse_if_removed()?;
         let call = request.into_call(&grant, |id| self.zone_of(id))?;
         let bytes_max = limits::PUBLISHER_BYTES_MAX;
         if call.action.terms().is_some_and(|terms| terms.boxes.bytes().len() > bytes_max) {

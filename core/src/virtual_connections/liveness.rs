@@ -26,6 +26,8 @@ pub struct ClusterView {
     pub has_peers: bool,
     /// It is isolated, and lacks one of those.
     pub is_isolated: bool,
+    /// It is not one of those, and not in degraded mode either, so it can carry out no write.
+    pub is_removed: bool,
 }
 
 /// What has happened to this core and its node.
@@ -173,6 +175,11 @@ impl<H: TableHost> VirtualConnections<H> {
     /// Refuses a repeated request while clients are asked to move.
     pub fn refuse_if_moving(&self) -> Result<(), Refusal> {
         refuse_if(self.condition.moving_since(self.now.monotonic).is_some())
+    }
+
+    /// Refuses a request that would only wait for this node to rejoin, while its client could use another one.
+    pub(super) fn refuse_if_removed(&self) -> Result<(), Refusal> {
+        if self.cluster.is_removed { self.refuse_if_moving() } else { Ok(()) }
     }
 
     /// Refuses a renewal that the other nodes would miss. Many clients pick a node for each request,

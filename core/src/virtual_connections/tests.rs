@@ -502,7 +502,8 @@ fn after_a_stall_a_query_waits_only_in_a_cluster() {
     node.table.query(id, &read("a"), all(), "alone");
     assert_eq!(node.run(50), ["alone [x]"]);
 
-    let cluster = ClusterView { cores: 1, is_cluster: true, has_peers: true, is_isolated: false };
+    let cluster =
+        ClusterView { cores: 1, is_cluster: true, has_peers: true, ..ClusterView::default() };
     node.table.set_cluster(cluster);
     node.table.query(id, &read("a"), all(), "member");
 

@@ -143,6 +143,9 @@ impl PeerDriver {
             is_cluster: !self.sessions.is_empty(),
             has_peers: sessions.clone().any(|node| *node != me && !self.unreachable.contains(node)),
             is_isolated: sessions.any(|node| self.unreachable.contains(node)),
+            is_removed: !self.sessions.is_empty()
+                && !self.sessions.contains(&me)
+                && self.unreachable.is_empty(),
         };
         table::update(host, |table| table.set_cluster(view));
     }

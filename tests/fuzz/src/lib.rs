@@ -229,8 +229,8 @@ fn write_record_again(record: &Record<'_>) {
         }
         Record::VersionLimit { version } => write_entry(&JournalEntry::VersionLimit { version }),
         Record::Sealed => write_entry(&JournalEntry::Sealed),
-        Record::LeaseDate { slot_start, date } => {
-            write_entry(&JournalEntry::LeaseDate { slot_start, date });
+        Record::LeaseDate { slot_start, known } => {
+            write_entry(&JournalEntry::LeaseDate { slot_start, known });
         }
     }
 }

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_cluster::lease::LeaseDate;
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::replay::{RemovedPublisher, ReplayedService};
 use rollcall_core::data::journal::{Durability, ExistingLog, Journal, JournalOptions};
+use rollcall_core::leases::KnownDate;
 use rollcall_core::limits;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::disk::{DiskOperation, DiskQueue};
@@ -68,7 +68,7 @@ pub(super) struct SavedJournals {
     shards: Vec<SavedShard>,
     services: Vec<ReplayedService>,
     removed: Vec<RemovedPublisher>,
-    lease_dates: Vec<(u64, LeaseDate)>,
+    lease_dates: Vec<(u64, KnownDate)>,
     highest: Option<DatumVersion>,
     /// Whether some journal may lack what was pushed.
     is_incomplete: bool,

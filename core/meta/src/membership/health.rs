@@ -176,12 +176,16 @@ impl Health {
         self.are_links_verified && self.links.have_all_dialed(time)
     }
 
-    /// Whether this node is a member, and takes clients, although its links to another keep failing.
+    /// Whether this node takes clients although its links to another keep failing, or has just been removed for that.
     pub(super) fn delays_registrations(&self, turn: &Turn<'_>) -> bool {
-        turn.is_member()
-            && turn.me.roles.session
-            && (self.is_rejoining || matches!(self.problem, Some(Problem::LinksDown(_))))
-            && !self.faulty_peers(turn.time, limits::LINK_SUSPECT_AFTER).is_empty()
+        let are_links_down = matches!(self.problem, Some(Problem::LinksDown(_)));
+        let is_delaying = if turn.is_member() {
+            (self.is_rejoining || are_links_down)
+                && !self.faulty_peers(turn.time, limits::LINK_SUSPECT_AFTER).is_empty()
+        } else {
+            are_links_down && !self.has_been_unready(turn.time, limits::LINK_SUSPECT_AFTER)
+        };
+        turn.me.roles.session && is_delaying
     }
 
     pub(super) fn status(&self) -> &LocalStatus {

@@ -20,6 +20,7 @@ use crate::cluster::{ClusterCommand, ClusterState, NodeRecord};
 use crate::cluster_settings::ClusterSetting;
 use crate::leases::NodeLeases;
 use crate::limits;
+use rollcall_cluster::load::LoadSigns;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::NodeId;
 
@@ -223,8 +224,15 @@ impl Leader {
         // An old report counts too, because a slow node's next one may be late.
         let loads =
             turn.state().nodes().filter_map(|node| Some((node.id, self.board.of(node)?.load)));
+        // Clients may have registered at a node that was just removed for its links.
+        let others =
+            self.board.recent(turn.time).filter(|(id, _)| turn.state().node(*id).is_none());
+        let others = others.map(|(id, report)| {
+            let delays_registrations = report.load.delays_registrations;
+            (id, LoadSigns { delays_registrations, ..LoadSigns::default() })
+        });
         HealthSummary {
-            loads: loads.filter(|(_, load)| load.is_any()).collect(),
+            loads: loads.chain(others).filter(|(_, load)| load.is_any()).collect(),
             failover_room: FailoverRoom::collect(turn.state(), &self.board),
             index: turn.log.last_command(),
             unhealthy: unhealthy.into_values().collect(),

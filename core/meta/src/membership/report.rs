@@ -82,7 +82,7 @@ pub struct HealthSummary {
     pub unhealthy: Vec<UnhealthyNode>,
     /// The data node that must join first, while the cluster has no slot table.
     pub founder: Option<NodeId>,
-    /// The members with signs of overload.
+    /// The nodes with signs of overload.
     pub loads: Vec<(NodeId, LoadSigns)>,
     /// The members' memory figures.
     pub failover_room: FailoverRoom,

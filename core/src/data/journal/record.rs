@@ -10,7 +10,6 @@ pub(crate) mod samples;
 use std::sync::Arc;
 
 pub use encoding::{BatchEncoder, read};
-use rollcall_cluster::lease::LeaseDate;
 use rollcall_protocol::model::boxes::Boxes;
 use rollcall_protocol::model::lifetime::Registered;
 use rollcall_protocol::model::names::{
@@ -18,6 +17,8 @@ use rollcall_protocol::model::names::{
 };
 use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_protocol::model::version::DatumVersion;
+
+use crate::leases::KnownDate;
 use serde::Deserialize;
 
 /// A journal record to be written.
@@ -52,7 +53,7 @@ pub enum JournalEntry<'a> {
     /// The last record of a clean shutdown.
     Sealed,
     /// The latest date of the leases in the slot that starts at this ring hash. The lowest date voids the earlier records.
-    LeaseDate { slot_start: u64, date: LeaseDate },
+    LeaseDate { slot_start: u64, known: KnownDate },
 }
 
 /// A journal record that was read.
@@ -85,7 +86,7 @@ pub enum Record<'a> {
     /// The last record of a clean shutdown.
     Sealed,
     /// The latest date of the leases in the slot that starts at this ring hash. The lowest date voids the earlier records.
-    LeaseDate { slot_start: u64, date: LeaseDate },
+    LeaseDate { slot_start: u64, known: KnownDate },
 }
 
 /// The three parts of a dataInfoId. The default instance id and group, which most services use, are
@@ -203,7 +204,7 @@ impl<'a> JournalEntry<'a> {
             }
             Self::VersionLimit { version } => Record::VersionLimit { version },
             Self::Sealed => Record::Sealed,
-            Self::LeaseDate { slot_start, date } => Record::LeaseDate { slot_start, date },
+            Self::LeaseDate { slot_start, known } => Record::LeaseDate { slot_start, known },
         }
     }
 }
@@ -358,7 +359,13 @@ mod tests {
             JournalEntry::empty(service, version),
             JournalEntry::VersionLimit { version },
             JournalEntry::Sealed,
-            JournalEntry::LeaseDate { slot_start: version.number(), date: LeaseDate(300) },
+            JournalEntry::LeaseDate {
+                slot_start: version.number(),
+                known: KnownDate {
+                    date: rollcall_cluster::lease::LeaseDate(300),
+                    since_ms: 1 << 40,
+                },
+            },
         ]
     }
 
@@ -421,7 +428,10 @@ mod tests {
         let encoded_limit = b"\x01\x04\xfd\xef\xcd\xab\x89\x67\x45\x23\x01";
         assert_eq!(encoded(&[limit]), encoded_limit);
         assert_eq!(encoded(&[sealed]), [1, 5]);
-        assert_eq!(encoded(&[date]), b"\x01\x06\xfd\xef\xcd\xab\x89\x67\x45\x23\x01\xfb\x2c\x01");
+        assert_eq!(
+            encoded(&[date]),
+            b"\x01\x06\xfd\xef\xcd\xab\x89\x67\x45\x23\x01\xfb\x2c\x01\xfd\0\0\0\0\0\x01\0\0"
+        );
     }
 
     #[test]

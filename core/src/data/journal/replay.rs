@@ -21,6 +21,7 @@ use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::support::tables::{Seed, SeededMap};
 
 use super::record::{PublisherRecord, Record, ServiceParts};
+use crate::leases::KnownDate;
 
 /// A replay in progress.
 #[derive(Debug)]
@@ -31,7 +32,7 @@ pub struct Replay {
     services: Vec<(DataInfoId, DatumVersion)>,
     /// One bucket for each group of consecutive services.
     buckets: Vec<ReplayBucket>,
-    lease_dates: BTreeMap<u64, LeaseDate>,
+    lease_dates: BTreeMap<u64, KnownDate>,
     highest: DatumVersion,
     records: u64,
 }
@@ -44,7 +45,7 @@ pub struct Replayed {
     /// The removed publishers whose records show a version above the first, oldest removal first.
     pub removed: Vec<RemovedPublisher>,
     /// The latest date of the leases in each slot, by the ring hash at which that starts.
-    pub lease_dates: BTreeMap<u64, LeaseDate>,
+    pub lease_dates: BTreeMap<u64, KnownDate>,
     /// The highest version of all records, including version limits and other shards' services. New
     /// versions must be above it.
     pub highest: DatumVersion,
@@ -155,12 +156,11 @@ impl Replay {
                     self.drop_service(service);
                 }
             }
-            &Record::LeaseDate { slot_start, date: LeaseDate::LOWEST } => {
+            &Record::LeaseDate { slot_start, known } if known.date == LeaseDate::LOWEST => {
                 self.lease_dates.remove(&slot_start);
             }
-            &Record::LeaseDate { slot_start, date } if is_mine(slot_start) => {
-                let latest = self.lease_dates.entry(slot_start).or_default();
-                *latest = date.max(*latest);
+            &Record::LeaseDate { slot_start, known } if is_mine(slot_start) => {
+                self.lease_dates.entry(slot_start).or_default().raise(known.since_ms, known.date);
             }
             Record::VersionLimit { .. } | Record::Sealed | Record::LeaseDate { .. } => {}
         }
@@ -524,11 +524,13 @@ mod tests {
 
     /// The dates that these records leave in a shard that has the slots below 100.
     fn lease_dates(records: &[(u64, u64)]) -> Vec<(u64, u64)> {
-        let entry =
-            |&(slot_start, date)| JournalEntry::LeaseDate { slot_start, date: LeaseDate(date) };
+        let entry = |&(slot_start, date)| JournalEntry::LeaseDate {
+            slot_start,
+            known: KnownDate { date: LeaseDate(date), since_ms: 0 },
+        };
         let lines = Vec::from_iter(records.iter().map(|record| line(&entry(record))));
         let dates = replayed_if(&lines, |hash| hash < 100).lease_dates;
-        dates.into_iter().map(|(slot_start, date)| (slot_start, date.0)).collect()
+        dates.into_iter().map(|(slot_start, date)| (slot_start, date.date.0)).collect()
     }
 
     #[test]

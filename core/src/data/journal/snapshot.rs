@@ -260,8 +260,8 @@ impl Journal {
         let mut active = ActiveSegment::new(&self.header(segment), versions.highest());
         // The version limits in the older segments are removed with them.
         self.version_limit.raise(versions.reserve(now), &mut active);
-        for (&slot_start, &date) in &self.lease_dates {
-            active.append(&JournalEntry::LeaseDate { slot_start, date }, DatumVersion::UNKNOWN);
+        for (&slot_start, &known) in &self.lease_dates {
+            active.append(&JournalEntry::LeaseDate { slot_start, known }, DatumVersion::UNKNOWN);
         }
         self.active = Some(active);
     }

@@ -65,7 +65,9 @@ impl<T: Topology> LeaseWriter<'_, T> {
     }
 
     pub(in crate::data) fn revoke_keys(&mut self, change: KeyChange) {
-        let changes = &mut self.state.leases.bans.changes;
+        let Bans { keys, changes, .. } = &mut self.state.leases.bans;
+        // The keys may have changed again while this was queued.
+        let change = KeyChange { after: keys.clone(), ..change };
         if changes.len() == limits::LEASE_BANS_MAX {
             changes.remove(1);
         }

@@ -13,7 +13,7 @@ use rollcall_protocol::model::publisher::{Holder, Publisher};
 use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::refusal::RefusalKind;
 
-use super::table::{Lease, key_of};
+use super::table::{HeldAt, Lease, key_of};
 use super::writer::{Found, LeaseWriter};
 use crate::data::retention::deregistration::Deregistration;
 use crate::data::topology::Topology;
@@ -38,12 +38,15 @@ impl Write<'_> {
         }
     }
 
-    /// When an isolated node has answered this registration. That orders those which keep the same date.
-    fn held_at(self, now: Now) -> Option<Instant> {
-        match (self.standing, self.call.action.terms()) {
-            (Standing::Held { held_for, .. }, Some(_)) => Some(now.monotonic - held_for),
-            _ => None,
-        }
+    /// Orders it among held writes. The time on a link is unknown, so a deregistration counts as slightly later than it was.
+    fn held_at(self, now: Now) -> Option<HeldAt> {
+        let (Standing::Held { held_for, .. }, action) = (self.standing, &self.call.action) else {
+            return None;
+        };
+        let is_end = *action == LeaseAction::End;
+        let now = now.monotonic.since(Instant::default()) + limits::LEASE_LAG_MIN * is_end.into();
+        let at = HeldAt(now.as_millis().cast_signed() - held_for.as_millis().cast_signed());
+        (is_end || action.terms().is_some()).then_some(at)
     }
 
     /// Whether it may replace a state with this date.
@@ -95,17 +98,20 @@ impl<T: Topology> LeaseWriter<'_, T> {
             }
             found => found,
         };
-        let mut date = found.as_ref().map_or(LeaseDate::LOWEST, |found| self.date_of(found));
-        if found.as_ref().is_none_or(|found| found.key != key) {
-            date = date.max(self.date_of_unknown(&key));
-        }
+        let held_at_of = |it: &Found| self.state.leases.get(&it.key)?.held_at;
+        let listed = found.as_ref().map(|it| (self.date_of(it), held_at_of(it)));
+        let ended = found.as_ref().is_none_or(|it| it.key != key).then(|| self.tombstone_of(&key));
+        let (date, last_held_at) = listed.max(ended).unwrap_or_default();
         let held_at = write.held_at(self.now);
+        let is_later = match held_at.zip(last_held_at) {
+            Some((own, last)) if own >= last || found.is_some() => own >= last,
+            _ => write.follows(date) || self.follows_recovery(write, date),
+        };
         let lease = found.as_ref().and_then(|found| self.state.leases.get_mut(&found.key));
-        let is_overtaken =
-            held_at.is_some() && lease.as_ref().is_some_and(|it| held_at < it.held_at);
-        if !write.follows(date) || is_overtaken {
+        if !is_later {
             // A held registration still shows that its client was alive.
-            if let Some(lease) = lease.filter(|it| it.is_healthy && held_at.is_some()) {
+            let is_registration = held_at.is_some() && call.action != LeaseAction::End;
+            if let Some(lease) = lease.filter(|it| it.is_healthy && is_registration) {
                 let left = first_timeout(lease.timers, true).saturating_sub(write.age());
                 lease.extend_to(self.now.monotonic + left);
             }
@@ -136,6 +142,14 @@ impl<T: Topology> LeaseWriter<'_, T> {
             }
             _ => LeaseOutcome::Unknown,
         }
+    }
+
+    /// Whether a date is from copies that had stopped before a held write. Its ticket lacks their last second.
+    fn follows_recovery(&self, Write { call, standing, .. }: Write<'_>, date: LeaseDate) -> bool {
+        let recovered = self.state.leases.dates.recovered(self.topology.slot_start(&call.service));
+        let age = Duration::from_millis(self.now.wall_ms.saturating_sub(recovered.since_ms));
+        date <= recovered.date
+            && matches!(standing, Standing::Held { held_for, .. } if held_for < age.saturating_sub(limits::LEASE_LAG_MIN))
     }
 
     /// Returns the outcome of a refusal as its error.
@@ -242,7 +256,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
     /// Even an unknown lease gets a tombstone, because its registration may be under way.
     fn deregister(
         &mut self,
-        Write { session, call, standing }: Write<'_>,
+        write @ Write { session, call, standing }: Write<'_>,
         found: Option<Found>,
         date: LeaseDate,
         out: &mut Vec<Effect>,
@@ -251,8 +265,8 @@ impl<T: Topology> LeaseWriter<'_, T> {
         if let Some(found) = &found {
             self.end(found, date, Cause::Deregistered);
         }
-        if found.as_ref().is_none_or(|found| found.key != key) {
-            self.leave_tombstone(key, date);
+        if !write.is_waiting() || found.as_ref().is_none_or(|found| found.key != key) {
+            self.leave_tombstone(key, (date, write.held_at(now)));
             self.topology.mark_dirty(service, None);
         }
         self.record_date(self.topology.slot_start(service), date);

@@ -9,13 +9,15 @@ use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::memory;
 use rollcall_protocol::support::budget::RemovalAllowance;
 
-use super::table::TableKey;
+use super::table::{HeldAt, TableKey};
 use crate::leases::KnownDate;
 use crate::limits;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct SlotState {
     latest: KnownDate,
+    /// The latest date when this owner has recovered the slot. It stands for the dates that the copies lacked.
+    recovered: KnownDate,
     /// The latest date of any lease that has ended.
     ended: LeaseDate,
     /// The same for those that have no tombstone here.
@@ -24,12 +26,15 @@ struct SlotState {
     next_floor: LeaseDate,
 }
 
+/// The date of a lease that has ended, and when an isolated node has read its deregistration, if one has.
+pub(super) type Tombstone = (LeaseDate, Option<HeldAt>);
+
 /// The dates that no claim carries.
 #[derive(Debug, Default)]
 pub(in crate::data) struct LeaseDates {
     slots: BTreeMap<u64, SlotState>,
     /// The current generation and the older one, each with its size in bytes.
-    tombstones: [(BTreeMap<TableKey, LeaseDate>, usize); 2],
+    tombstones: [(BTreeMap<TableKey, Tombstone>, usize); 2],
     forgets_at: Option<Instant>,
     pub(super) allowance: RemovalAllowance,
     /// The slots whose latest date some session nodes have not received.
@@ -38,14 +43,14 @@ pub(in crate::data) struct LeaseDates {
 }
 
 impl LeaseDates {
-    pub(super) fn known(&self, slot_start: u64) -> KnownDate {
+    pub(in crate::data) fn known(&self, slot_start: u64) -> KnownDate {
         self.slots.get(&slot_start).map(|it| it.latest).unwrap_or_default()
     }
 
     /// What a replica needs.
     pub(in crate::data) fn export(&self, slot_start: u64) -> SlotDates {
         let slot = self.slots.get(&slot_start).copied().unwrap_or_default();
-        SlotDates { latest: slot.latest.date(), ended: slot.ended }
+        SlotDates { latest: slot.latest.date, ended: slot.ended }
     }
 
     /// Takes the owner's dates.
@@ -59,8 +64,16 @@ impl LeaseDates {
     }
 
     /// Takes a date up to which any lease may have been written.
-    pub(super) fn restore(&mut self, slot_start: u64, latest: LeaseDate) {
-        self.import(0, slot_start, SlotDates { latest, ended: latest });
+    pub(super) fn restore(&mut self, slot_start: u64, KnownDate { date, since_ms }: KnownDate) {
+        self.import(since_ms, slot_start, SlotDates { latest: date, ended: date });
+    }
+
+    pub(super) fn on_recovered(&mut self, slot_start: u64) {
+        self.slots.entry(slot_start).and_modify(|it| it.recovered = it.latest);
+    }
+
+    pub(super) fn recovered(&self, slot_start: u64) -> KnownDate {
+        self.slots.get(&slot_start).map(|it| it.recovered).unwrap_or_default()
     }
 
     pub(in crate::data) fn remove(&mut self, slot_start: u64) {
@@ -72,28 +85,23 @@ impl LeaseDates {
         self.slots.entry(slot_start).or_default().latest.raise(now_ms, date);
     }
 
-    /// The date of a lease that has no claim.
-    pub(super) fn of_unknown(&self, slot_start: u64, key: &TableKey) -> LeaseDate {
-        self.slots.get(&slot_start).map(|it| it.floor).max(self.tombstone(key)).unwrap_or_default()
+    /// The tombstone of a lease that has no claim, or the floor.
+    pub(super) fn of_unknown(&self, slot_start: u64, key: &TableKey) -> Tombstone {
+        let floor = self.slots.get(&slot_start).map(|it| (it.floor, None));
+        floor.max(self.tombstone(key)).unwrap_or_default()
     }
 
-    pub(super) fn tombstone(&self, key: &TableKey) -> Option<LeaseDate> {
+    pub(super) fn tombstone(&self, key: &TableKey) -> Option<Tombstone> {
         self.tombstones.iter().filter_map(|(dates, _)| dates.get(key)).max().copied()
     }
 
     /// Leaves the tombstone of a lease.
-    pub(super) fn on_ended(
-        &mut self,
-        now: Instant,
-        slot_start: u64,
-        key: TableKey,
-        date: LeaseDate,
-    ) {
+    pub(super) fn on_ended(&mut self, now: Instant, slot_start: u64, key: TableKey, it: Tombstone) {
         let (slot, (dates, bytes)) =
             (self.slots.entry(slot_start).or_default(), &mut self.tombstones[0]);
-        slot.ended = slot.ended.max(date);
+        slot.ended = slot.ended.max(it.0);
         *bytes += memory::REMOVAL_BYTES + key.0.len() + key.1.0.text_bytes();
-        dates.insert(key, date);
+        dates.insert(key, it);
         let is_full =
             2 * dates.len() > limits::LEASE_TOMBSTONES_MAX || 4 * *bytes > self.allowance.bytes();
         let usual = self.forgets_at.unwrap_or(now + limits::TOMBSTONE_TTL / 2);

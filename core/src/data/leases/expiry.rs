@@ -23,10 +23,12 @@ pub(crate) struct RenewalConditions {
     is_cut_off: bool,
     /// Empty unless this node is isolated.
     unreachable: Vec<NodeId>,
-    /// The peers that have missed a heartbeat. This node may be isolated, and not know yet.
-    pub(crate) silent: Vec<NodeId>,
+    /// The peers that have missed a heartbeat, and since when there is one. This node may be isolated, and not know yet.
+    silent: (Vec<NodeId>, Instant),
     /// When a node to which renewals may have gone was last lost. It can be this one.
     pub(in crate::data) lost_at: Option<Instant>,
+    /// Several lost session nodes may be running. Each takes its first renewal of a provider for a registration, and confirms it.
+    pub(crate) may_be_split: bool,
     /// When the first session node returned, and the least time that clients have from then on.
     pub(in crate::data) outage_end: Option<(Instant, Duration)>,
 }
@@ -43,6 +45,10 @@ impl RenewalConditions {
             self.obstacles.hold_until(now + GRACE);
         }
         self.unreachable = nodes.to_vec();
+    }
+
+    pub(crate) fn set_silent(&mut self, now: Instant, nodes: &[NodeId]) {
+        self.silent = (nodes.to_vec(), if self.silent.0.is_empty() { now } else { self.silent.1 });
     }
 
     pub(crate) fn set_cut_off(&mut self, now: Instant, is_cut_off: bool) {
@@ -83,7 +89,8 @@ impl RenewalConditions {
             lease.extend_to(ended_at + timeout.max(return_grace));
         }
         // Only once, because a node that keeps failing must not keep a dead client listed.
-        if let Some(lost_at) = self.lost_at
+        let is_split = self.may_be_split && lease.timers.unhealthy_after.is_none();
+        if let Some(lost_at) = self.lost_at.max(is_split.then_some(lease.deadline))
             && lease.is_healthy
             && !lease.is_extended
             && lease.deadline < lost_at + timeout.min(GRACE)
@@ -116,9 +123,12 @@ impl<T: Topology> LeaseWriter<'_, T> {
         };
         let conditions = &table.conditions;
         if conditions.due_at(lease.deadline) <= now {
-            let lost = [&conditions.unreachable, &conditions.silent];
-            let is_blocked = lost.into_iter().any(|it| self.topology.is_blocked(&key.0, it));
-            conditions.postpone(now, lease, is_blocked || conditions.is_cut_off);
+            let (silent, since) = &conditions.silent;
+            let is_blocked = conditions.is_cut_off
+                || self.topology.is_blocked(&key.0, &conditions.unreachable)
+                || now < *since + ClientTimes::LEASE.cap
+                    && self.topology.is_blocked(&key.0, silent);
+            conditions.postpone(now, lease, is_blocked);
         }
         match conditions.unhealthy_time(lease) {
             _ if now < conditions.due_at(lease.deadline) => {}

@@ -25,6 +25,10 @@ use crate::limits;
 
 pub(in crate::data) type TableKey = (DataInfoId, LeaseKey);
 
+/// When an isolated node has read a write, in milliseconds of this core's monotonic clock. That may be before its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct HeldAt(pub(super) i128);
+
 #[derive(Debug)]
 pub(in crate::data) struct Lease {
     /// The id of its claim.
@@ -37,8 +41,8 @@ pub(in crate::data) struct Lease {
     pub(super) deadline: Instant,
     /// When this owner has last received a request for it.
     pub(super) renewed_at: Option<Instant>,
-    /// When an isolated node has answered its latest write, if one has.
-    pub(super) held_at: Option<Instant>,
+    /// `None` unless an isolated node has held its latest write.
+    pub(super) held_at: Option<HeldAt>,
     pub(super) descriptions: Descriptions,
     /// The loss of a node has postponed the deadline since then.
     pub(super) is_extended: bool,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use rollcall_cluster::history::Cause;
 use rollcall_cluster::lease::{LeaseDate, SentCall, Standing};
+use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{DataInfoId, NodeCore};
 use rollcall_protocol::model::publisher::Holder;
 use rollcall_protocol::model::version::DatumVersion;
@@ -14,6 +15,7 @@ use super::table::Lease;
 use super::writer::{Found, LeaseWriter};
 use crate::data::Effect;
 use crate::data::topology::Topology;
+use crate::leases::KnownDate;
 use crate::limits::{self, ClientTimes};
 
 /// How an owner has come by its slot. That decides what it knows of the last renewals.
@@ -31,9 +33,9 @@ pub(in crate::data) enum Succession {
 #[derive(Debug, Default)]
 pub(in crate::data) struct Inheritance {
     /// The latest date of any previous replica.
-    pub(in crate::data) latest: LeaseDate,
-    /// The confirmed and held writes of the sessions.
-    pub(in crate::data) writes: Vec<(NodeCore, SentCall)>,
+    pub(in crate::data) latest: KnownDate,
+    /// The confirmed and held writes of the sessions, each with the time of its arrival.
+    pub(in crate::data) writes: Vec<(NodeCore, SentCall, Instant)>,
     /// The lists that were taken from other nodes. They have all writes up to these versions, but no tombstones.
     pub(in crate::data) adopted: BTreeMap<DataInfoId, DatumVersion>,
 }
@@ -45,14 +47,14 @@ impl<T: Topology> LeaseWriter<'_, T> {
         slot_start: u64,
         services: &[DataInfoId],
         succession: Succession,
-        reported: LeaseDate,
+        reported: KnownDate,
     ) {
         let dates = self.state.leases.dates.export(slot_start);
         // The lists of a newer copy show neither its renewals nor its tombstones.
-        let unseen_until = if reported > dates.latest { reported } else { LeaseDate::LOWEST };
+        let unseen = if reported.date > dates.latest { reported } else { KnownDate::default() };
         self.state.leases.dates.import(self.now.wall_ms, slot_start, dates);
-        self.state.leases.dates.restore(slot_start, unseen_until);
-        let mut latest = unseen_until;
+        self.state.leases.dates.restore(slot_start, unseen);
+        let mut latest = unseen.date;
         for found in self.leases_of(services) {
             let (service, date) = (&found.key.0, self.date_of(&found));
             latest = latest.max(date);
@@ -62,13 +64,16 @@ impl<T: Topology> LeaseWriter<'_, T> {
                 continue;
             }
             self.resume(&found, succession);
-            if date < unseen_until {
-                self.list(service, found.claim.restamped(unseen_until.0), Cause::Resync);
+            if date < unseen.date {
+                self.list(service, found.claim.restamped(unseen.date.0), Cause::Resync);
             }
         }
         self.end_in(services, Bans::cause);
         if latest > dates.latest {
             self.record_date(slot_start, latest);
+        }
+        if succession == Succession::Recovery {
+            self.state.leases.dates.on_recovered(slot_start);
         }
         self.state.leases.dates.announce(slot_start);
     }
@@ -103,11 +108,13 @@ impl<T: Topology> LeaseWriter<'_, T> {
 
     /// Applies the writes that sessions have stored. The confirmed ones go first, because the held ones must not replace them unseen.
     pub(in crate::data) fn apply_stored(&mut self, mut stored: Inheritance, out: &mut Vec<Effect>) {
-        stored.writes.sort_by_key(|(_, write)| match write.standing {
+        stored.writes.sort_by_key(|(_, write, _)| match write.standing {
             Standing::Confirmed { date, .. } => (false, date),
             _ => (true, LeaseDate::LOWEST),
         });
-        for (session, SentCall { call, standing }) in stored.writes {
+        for (session, mut write, arrived_at) in stored.writes {
+            write.on_waited(self.now.monotonic.since(arrived_at));
+            let SentCall { call, standing } = write;
             let adopted = stored.adopted.get(&call.service);
             if !matches!(standing, Standing::Confirmed { version, .. } if Some(&version) <= adopted)
             {

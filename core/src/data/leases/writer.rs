@@ -11,6 +11,7 @@ use rollcall_protocol::model::memory::SERVICE_BYTES;
 use rollcall_protocol::model::names::{DataInfoId, RegisterId};
 use rollcall_protocol::model::publisher::Publisher;
 
+use super::dates::Tombstone;
 use super::table::{TableKey, key_of};
 use crate::data::topology::Topology;
 use crate::data::{ShardState, ShardWriter};
@@ -70,35 +71,35 @@ impl<T: Topology> LeaseWriter<'_, T> {
     }
 
     pub(super) fn date_of(&self, found: &Found) -> LeaseDate {
-        LeaseDate::of(&found.claim).unwrap_or_else(|| self.date_of_unknown(&found.key))
+        LeaseDate::of(&found.claim).unwrap_or_else(|| self.tombstone_of(&found.key).0)
     }
 
-    pub(super) fn date_of_unknown(&self, key: &TableKey) -> LeaseDate {
+    pub(super) fn tombstone_of(&self, key: &TableKey) -> Tombstone {
         self.state.leases.dates.of_unknown(self.topology.slot_start(&key.0), key)
     }
 
     pub(super) fn latest_date(&self, service: &DataInfoId) -> LeaseDate {
         let start = LeaseDate::start_of(Epoch(self.topology.epoch_of(service).unwrap_or(0)));
-        start.max(self.state.leases.dates.known(self.topology.slot_start(service)).date())
+        start.max(self.state.leases.dates.known(self.topology.slot_start(service)).date)
     }
 
     pub(super) fn record_date(&mut self, slot_start: u64, date: LeaseDate) {
         self.state.leases.dates.on_written(self.now.wall_ms, slot_start, date);
         // No request outlasts the restart of a single node.
         if T::IS_CLUSTER {
-            self.state.journal.raise_lease_date(slot_start, date);
+            self.state.journal.raise_lease_date(self.now.wall_ms, slot_start, date);
             self.state.leases.dates.announce(slot_start);
         }
     }
 
-    pub(super) fn leave_tombstone(&mut self, key: TableKey, date: LeaseDate) {
+    pub(super) fn leave_tombstone(&mut self, key: TableKey, tombstone: Tombstone) {
         let slot_start = self.topology.slot_start(&key.0);
-        self.state.leases.dates.on_ended(self.now.monotonic, slot_start, key, date);
+        self.state.leases.dates.on_ended(self.now.monotonic, slot_start, key, tombstone);
     }
 
     pub(super) fn end(&mut self, found: &Found, date: LeaseDate, cause: Cause) {
         self.state.leases.remove(&found.key);
-        self.leave_tombstone(found.key.clone(), date);
+        self.leave_tombstone(found.key.clone(), (date, None));
         self.unlist(found, cause);
     }
 

@@ -114,7 +114,7 @@ impl<'a> ReplicaWriter<'a> {
     #[inline]
     pub(super) fn apply_lease_dates(&mut self, now: Now, slot_start: u64, dates: SlotDates) {
         self.state.leases.dates.import(now.wall_ms, slot_start, dates);
-        self.state.journal.raise_lease_date(slot_start, dates.latest);
+        self.state.journal.raise_lease_date(now.wall_ms, slot_start, dates.latest);
     }
 
     pub(super) fn drop_lease_dates(&mut self, slot_start: u64) {

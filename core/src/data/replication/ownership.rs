@@ -84,7 +84,7 @@ pub(super) struct Ownership {
     pub(super) dirty: DirtyEntries,
     pub(super) streams: ReplicaStreams,
     /// Session input that waits until the owner is complete.
-    queued_input: VecDeque<(NodeCore, SessionInput)>,
+    queued_input: VecDeque<(Instant, NodeCore, SessionInput)>,
     /// What other nodes have reported, if this node may lack updates.
     pub(super) reports: SurvivorReports,
     /// The versions that this node had at the takeover, if it may lack updates.
@@ -197,22 +197,31 @@ impl Ownership {
     }
 
     /// Queues session input until the owner is complete, unless the queue is full.
-    pub(super) fn queue_input(&mut self, session: NodeCore, input: SessionInput) {
+    pub(super) fn queue_input(&mut self, now: Instant, session: NodeCore, input: SessionInput) {
         if !self.is_input_full() {
             // Bounded by `is_input_full`.
-            self.queued_input.push_back((session, input));
+            self.queued_input.push_back((now, session, input));
         }
     }
 
     /// Marks the owner as complete, and returns the queued input.
-    pub(super) fn complete(&mut self) -> VecDeque<(NodeCore, SessionInput)> {
+    pub(super) fn complete(&mut self, now: Instant) -> VecDeque<(NodeCore, SessionInput)> {
         self.phase = OwnerPhase::Complete;
-        self.take_queued_input()
+        self.take_queued_input(now)
     }
 
     /// Takes the queued input, to be handled again.
-    pub(super) fn take_queued_input(&mut self) -> VecDeque<(NodeCore, SessionInput)> {
-        std::mem::take(&mut self.queued_input)
+    pub(super) fn take_queued_input(&mut self, now: Instant) -> VecDeque<(NodeCore, SessionInput)> {
+        let queued = std::mem::take(&mut self.queued_input).into_iter();
+        VecDeque::from_iter(queued.map(|(at, session, mut input)| {
+            let writes = match &mut input {
+                SessionInput::Request(ToData::Lease { sent, .. }) => std::slice::from_mut(sent),
+                SessionInput::Resync(resync) => &mut resync.leases[..],
+                SessionInput::Request(_) | SessionInput::Digest(_) => &mut [],
+            };
+            writes.iter_mut().for_each(|it| it.on_waited(now.since(at)));
+            (session, input)
+        }))
     }
 
     /// The current position of the replication stream.
@@ -489,7 +498,7 @@ mod tests {
     fn complete(row: &SlotRow) -> Ownership {
         let mut owned = Ownership::new(Instant::default(), row, false);
         owned.streams.apply_row(row, &table(row, 0), table_version(0));
-        owned.complete();
+        owned.complete(Instant::default());
         owned
     }
 
@@ -601,9 +610,9 @@ mod tests {
     fn queued_input_is_bounded() {
         let mut owned = Ownership::new(Instant::default(), &row(), false);
         for _ in 0..limits::HELD_PER_SLOT_MAX + 1 {
-            owned.queue_input(SESSION, SessionInput::Resync(Resync::default()));
+            owned.queue_input(Instant::default(), SESSION, SessionInput::Resync(Resync::default()));
         }
 
-        assert_eq!(owned.complete().len(), limits::HELD_PER_SLOT_MAX);
+        assert_eq!(owned.complete(Instant::default()).len(), limits::HELD_PER_SLOT_MAX);
     }
 }

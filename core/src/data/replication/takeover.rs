@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use rollcall_cluster::digest::ClaimDigest;
 use rollcall_cluster::exchange::ToData;
-use rollcall_cluster::lease::LeaseDate;
+use rollcall_cluster::peer_message::CopyProgress;
 use rollcall_cluster::peer_message::PeerPayload;
 use rollcall_cluster::replication::Position;
 use rollcall_cluster::resync::{Resync, VisibleList};
@@ -87,7 +87,7 @@ impl<'a> TakeoverHandler<'a> {
                 };
                 self.cluster.losses.on_dropped(slot, session.node, dropped);
             }
-            input if !is_admitted => owned.queue_input(session, input),
+            input if !is_admitted => owned.queue_input(now.monotonic, session, input),
             SessionInput::Request(request) => self.writer().on_request(now, session, request, out),
             SessionInput::Resync(resync) => self.on_resync(now, slot, session.node, resync, out),
             SessionInput::Digest(digest) => self.on_digest(now, slot, session.node, digest, out),
@@ -139,7 +139,7 @@ impl<'a> TakeoverHandler<'a> {
             // The previous owner failed during the handover. The sessions' resyncs are in flight
             // or queued.
             owned.phase = OwnerPhase::resyncing(now.monotonic);
-            queued = owned.take_queued_input();
+            queued = owned.take_queued_input(now.monotonic);
         }
         if owned.is_complete() {
             return self.update_streams(slot, previous_version, out);
@@ -316,14 +316,15 @@ impl<'a> TakeoverHandler<'a> {
             reports.add_departures(&resync);
         }
         let session = NodeCore { node, ..self.cluster.identity.me };
-        let writes = std::mem::take(&mut resync.leases).into_iter().map(|write| (session, write));
+        let writes =
+            std::mem::take(&mut resync.leases).into_iter().map(|it| (session, it, now.monotonic));
         let lists = self.reconciler().apply_resync(now, slot, node, incarnation, resync);
         if let Some(owned) = self.cluster.owned_mut(slot)
             && let OwnerPhase::Resyncing { resynced, .. } = &mut owned.phase
         {
             resynced.insert(node, incarnation);
             owned.reports.add_lists(lists);
-            owned.leases.writes.retain(|(sender, _)| *sender != session);
+            owned.leases.writes.retain(|(sender, ..)| *sender != session);
             owned.leases.writes.extend(writes);
             self.complete_if_resynced(now, slot, out);
         } else {
@@ -358,14 +359,16 @@ impl<'a> TakeoverHandler<'a> {
         node: NodeId,
         slot: Slot,
         lists: Vec<VisibleList>,
-        lease_date: LeaseDate,
+        progress: CopyProgress,
         out: &mut Vec<Effect>,
     ) {
         if let Some(owned) = self.cluster.owned_mut(slot)
             && owned.is_resyncing()
         {
             owned.reports.add_lists(lists);
-            owned.leases.latest = owned.leases.latest.max(lease_date);
+            let since_ms = now.wall_ms.saturating_sub(progress.lease_date_age_ms);
+            owned.leases.latest.raise(since_ms, progress.lease_date);
+            self.state.versions.raise(progress.version);
             owned.previous_replicas.on_response(node);
             self.complete_if_resynced(now, slot, out);
         }
@@ -409,7 +412,7 @@ impl<'a> TakeoverHandler<'a> {
         let Some(owned) = cluster.owned_mut(slot) else {
             return;
         };
-        let queued = owned.complete();
+        let queued = owned.complete(now.monotonic);
         let interests = std::mem::take(&mut owned.pending_interests);
         let (base, restarted) = (owned.base, owned.streams.restart_all());
         let report = TakeoverReport { slot, epoch: owned.epoch };

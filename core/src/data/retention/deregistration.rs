@@ -130,6 +130,7 @@ impl Deregistration {
                 holder,
                 precedence,
                 replaced_by: None,
+                waited_ms: 0,
                 is_reported: is_unclaimed || precedence <= self.precedence,
                 ends_with_session: true,
             };
@@ -178,7 +179,8 @@ pub(in crate::data) fn end_outdated_claims<T: Topology>(
         return;
     }
     // A session backdates a request that has waited for the end of a stall or a partition. Its client may have
-    // moved on since, so the other claim can be the newer one, unless its session was lost before that wait.
+    // moved on since, so the other claim can be the newer one, unless it was registered before that wait. Its session knows
+    // that, or was lost before the wait.
     let backdated_ms =
         hidden.registered.wall_ms().cast_signed().saturating_sub(hidden.precedence.timestamp);
     let (retention, slot) = (&writer.state.retention, writer.topology.slot_of(service));
@@ -191,32 +193,35 @@ pub(in crate::data) fn end_outdated_claims<T: Topology>(
     };
     let mut outdated = Vec::new();
     for claim in claims_to(&writer.state.datums, service, &hidden.register_id) {
-        if !claim.holder.is_owner()
-            && claim.precedence > hidden.precedence
-            && is_older(claim.holder)
-        {
-            outdated.push((claim.holder, claim.precedence, claim.looks_the_same_as(hidden)));
+        if !claim.holder.is_owner() && claim.precedence > hidden.precedence {
+            let waited_ms = if is_older(claim.holder) { 0 } else { backdated_ms.unsigned_abs() };
+            let looks_the_same = claim.looks_the_same_as(hidden);
+            outdated.push((claim.holder, claim.precedence, waited_ms, looks_the_same));
         }
     }
     let sender = NodeCore { node: hidden.holder.node, core: hidden.holder.connect_id.core };
     // A request that has waited for a link is not backdated, and its client may be connected to the other session by now.
     let age_ms = now.wall_ms.saturating_sub(hidden.precedence.timestamp.unsigned_abs());
-    for (holder, precedence, looks_the_same) in outdated {
+    for (holder, precedence, waited_ms, looks_the_same) in outdated {
         let claim = DeregisteredClaim {
             service: service.clone(),
             id: hidden.register_id.clone(),
             holder,
             precedence,
             replaced_by: Some(hidden.holder),
+            waited_ms,
             is_reported: sender.node != { holder.node } && !looks_the_same,
             ends_with_session: age_ms <= limits::REPLACEMENT_AGE_MS_MAX,
         };
         let Some(session) = writer.topology.session_of(holder, sender) else {
-            claim.end(writer, now);
+            if waited_ms == 0 {
+                claim.end(writer, now);
+            }
             continue;
         };
         claim.report(writer.topology, session, out);
-        if claim.is_reported || claim.ends_with_session {
+        // With each delay, a younger claim would look older to its session.
+        if waited_ms == 0 && (claim.is_reported || claim.ends_with_session) {
             writer.state.retention.deregistered.push(now.monotonic, claim);
         }
     }
@@ -276,6 +281,8 @@ pub(in crate::data) struct DeregisteredClaim {
     precedence: Precedence,
     /// The connection with the newer registration. The claim ends only while that exists.
     replaced_by: Option<Holder>,
+    /// How long that registration may have waited to be read. 0 if this claim is known to be older.
+    waited_ms: u64,
     /// Its session is asked to end it.
     is_reported: bool,
     /// It also ends if its session is declared down soon.
@@ -297,7 +304,8 @@ impl DeregisteredClaim {
         let (data_info_id, register_id) = (self.service.clone(), self.id.clone());
         let precedence = self.precedence;
         let message = if self.replaced_by.is_some() {
-            ToSession::report(data_info_id, register_id, ClaimEvent::Replaced(precedence))
+            let event = ClaimEvent::Replaced { claim: precedence, waited_ms: self.waited_ms };
+            ToSession::report(data_info_id, register_id, event)
         } else {
             ToSession::Deregistered { data_info_id, register_id, precedence }
         };

@@ -667,10 +667,11 @@ fn a_cluster_node_writes_unwatched_changes_at_the_end_of_the_period() {
 fn a_snapshot_keeps_the_lease_dates_that_are_not_void() {
     let mut node = JournaledShard::new();
     for (slot_start, date) in [(0, 7), (50, 3), (0, 9), (0, 8), (90, 4)] {
-        node.data.state.journal.raise_lease_date(slot_start, LeaseDate(date));
+        node.data.state.journal.raise_lease_date(1_000 + date, slot_start, LeaseDate(date));
     }
     node.data.state.journal.drop_lease_date(50);
-    let expected = BTreeMap::from([(0, LeaseDate(9)), (90, LeaseDate(4))]);
+    let known = |date| crate::leases::KnownDate { date: LeaseDate(date), since_ms: 1_000 + date };
+    let expected = BTreeMap::from([(0, known(9)), (90, known(4))]);
     let mut node = node.kill();
     assert_eq!(replay(&node.disk).1.lease_dates, expected);
     let files = node.disk.page_cache.keys().copied();
@@ -683,5 +684,5 @@ fn a_snapshot_keeps_the_lease_dates_that_are_not_void() {
 
     assert!(segments.iter().all(|it| !node.disk.page_cache.contains_key(it)), "no snapshot");
     assert_eq!(replay(&node.disk).1.lease_dates, expected);
-    assert_eq!(node.kill().data.lease_date(90).date(), LeaseDate(4));
+    assert_eq!(node.kill().data.lease_date(90), known(4));
 }

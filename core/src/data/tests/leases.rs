@@ -22,7 +22,7 @@ fn send(node: &mut JournaledShard, request: LeaseRequest) -> LeaseOutcome {
     let caller = Caller::anonymous(([10, 0, 0, 7], 5_000).into(), Protocol::NacosHttp);
     let grant = Guard::default().authorize(&caller, Permission::Publish, &id("s")).unwrap();
     let call = Arc::new(request.into_call(&grant, |_| "z".into()).unwrap());
-    let standing = Standing::Waiting { ticket: node.data.lease_date(0).date() };
+    let standing = Standing::Waiting { ticket: node.data.lease_date(0).date };
     let message = ToData::Lease { token: Token(1), sent: SentCall { call, standing } };
     node.handle(Event::FromSession { session: SESSION, message });
     node.settle();

@@ -387,3 +387,15 @@ fn a_key_that_has_returned_registers_although_the_shard_has_missed_that_change()
 
     assert_eq!(node.send_as(A, &with_key("a"), register(V1)), REGISTERED);
 }
+
+#[test]
+fn a_key_that_returns_before_the_owner_has_seen_its_removal_is_accepted() {
+    let (mut cluster, all) = (TestCluster::new(), keys(&["a", "b"]));
+    set_keys(&mut cluster, &all);
+    let removal = KeyChange { before: all.clone(), after: keys(&["b"]) };
+
+    cluster.node(A).engine.handle_data_event(crate::data::Event::Revoke(removal));
+
+    cluster.must_send_as(D, &with_key("a"), put("one", 600));
+    assert_eq!(cluster.listed(), ["one"]);
+}

@@ -419,7 +419,8 @@ impl TestCluster {
             .map(|it| SessionNode { node: it.id, incarnation: it.incarnation });
         let (sessions, rows) = (sessions.collect(), vec![self.row.clone(); 2]);
         let table = Arc::new(SlotTable::new(self.table_version, members.clone(), sessions, rows));
-        let view = ClusterView { cores: 1, is_cluster: true, has_peers: true, is_isolated: false };
+        let view =
+            ClusterView { cores: 1, is_cluster: true, has_peers: true, ..ClusterView::default() };
         for member in members {
             if !self.cut.contains(&(member.id, member.id)) {
                 self.node(member.id).engine.install_table(member.incarnation, &table);

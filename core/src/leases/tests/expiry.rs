@@ -286,3 +286,40 @@ fn an_owner_that_has_yet_to_notice_its_isolation_marks_no_instance_for_its_subsc
 
     assert_eq!(cluster.pushed(A), [ADDRESS]);
 }
+
+#[test]
+fn a_provider_outlasts_the_renewals_that_two_silent_nodes_may_have_confirmed() {
+    for (silent_count, listed_for_ms) in [(1, 20_000), (2, 35_000)] {
+        let mut cluster = TestCluster::new();
+        cluster.node(A).engine.data_mut().renewal_conditions().may_be_split = silent_count > 1;
+
+        cluster.must_send(A, put("one", 20));
+
+        cluster.assert_changes_after(listed_for_ms, &[]);
+    }
+}
+
+#[test]
+fn a_first_replica_that_stays_silent_keeps_a_dead_provider_only_up_to_the_cap() {
+    let mut cluster = TestCluster::new();
+    cluster.must_send(A, put("one", 30));
+
+    cluster.node(A).engine.set_silent_peers(vec![B]);
+
+    cluster.assert_changes_after(180_000, &[]);
+}
+
+#[test]
+fn a_removed_node_that_sends_its_clients_away_refuses_a_write_at_once() {
+    let mut cluster = TestCluster::new();
+    let table = &mut cluster.node(D).table;
+    table.set_cluster(crate::virtual_connections::ClusterView {
+        is_removed: true,
+        ..table.cluster()
+    });
+    table.ask_to_move(std::time::Duration::ZERO);
+
+    let call = cluster.start(D, put("one", 30));
+
+    assert_eq!(cluster.response(call), Some(Err(RefusalKind::Unavailable)));
+}

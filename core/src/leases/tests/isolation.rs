@@ -96,15 +96,48 @@ fn a_node_that_rejoins_revives_no_instance_whose_heartbeats_it_has_received() {
 }
 
 #[test]
-fn among_isolated_nodes_a_deregistration_wins() {
-    for order in [[C, D], [D, C]] {
-        let mut cluster = with_cut_off(&[C, D]);
-        write_at(&mut cluster, C, delete());
-        cluster.must_send(D, put("two", 600));
+fn among_isolated_nodes_the_later_write_wins_and_in_doubt_a_deregistration() {
+    let cases = [
+        (delete(), 3_000, put("two", 600), &["two"][..]),
+        (delete(), 0, put("two", 600), &[]),
+        (put("two", 600), 0, delete(), &[]),
+        (put("two", 600), 3_000, delete(), &[]),
+    ];
+    for [first, second] in [[C, D], [D, C]] {
+        for (earlier, pause_ms, later, expected) in cases.clone() {
+            let mut cluster = with_cut_off(&[C, D]);
+            write_at(&mut cluster, C, earlier);
+            cluster.wait(pause_ms);
+            write_at(&mut cluster, D, later);
 
-        order.into_iter().for_each(|node| cluster.heal(node));
+            cluster.heal(first);
+            cluster.wait(5_000);
+            cluster.heal(second);
 
-        assert_all_show(&mut cluster, &[]);
+            assert_all_show(&mut cluster, expected);
+        }
+    }
+}
+
+#[test]
+fn a_held_write_replaces_only_what_the_lost_copies_had_written_before_it() {
+    for (is_held_first, expected) in [(false, &["two"][..]), (true, &[])] {
+        let mut cluster = with_cut_off(&[D]);
+        if is_held_first {
+            cluster.must_send(D, put("two", 600));
+        }
+        cluster.must_send(A, delete());
+        cluster.lose(&[A, B], &[C]);
+        cluster.wait(3_000);
+        if !is_held_first {
+            cluster.must_send(D, put("two", 600));
+        }
+        cluster.wait(30_000);
+
+        cluster.heal(D);
+
+        cluster.wait(limits::DEGRADED_AGREEMENT_TIMEOUT.as_millis() as u64);
+        assert_eq!(cluster.listed_at(C), expected);
     }
 }
 

@@ -58,6 +58,7 @@ impl LeaseOutbox {
             if let Standing::Confirmed { age, .. } = &mut write.standing {
                 *age = now.since(at);
             }
+            write.on_waited(now.since(at));
             write
         })
     }

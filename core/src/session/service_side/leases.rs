@@ -78,7 +78,7 @@ impl ServiceHandler<'_> {
                 false => self.now.monotonic + limits::REGISTRATION_RESPONSE_TIMEOUT,
             };
             let pending = PendingCall { core, number, call, ticket, until, held_as: None };
-            self.start_lease_call(pending, shard);
+            self.start_lease_call(pending, read_ms, shard);
         }
     }
 
@@ -91,7 +91,7 @@ impl ServiceHandler<'_> {
         ticket(shard.lease_date(start)).max(ticket(received))
     }
 
-    fn start_lease_call(&mut self, mut pending: PendingCall, shard: &Data) {
+    fn start_lease_call(&mut self, mut pending: PendingCall, read_ms: u64, shard: &Data) {
         let (call, ticket) = (Arc::clone(&pending.call), pending.ticket);
         let is_heartbeat = call.action.is_heartbeat();
         if call.action != LeaseAction::End
@@ -117,7 +117,7 @@ impl ServiceHandler<'_> {
             let has_all =
                 shard.has_whole_slot(service) || side.interests.version(service).is_some();
             let is_whole = has_all && !self.context.is_cut_off;
-            let local = LocalCall { token, call: &call, ticket, list, is_whole };
+            let local = LocalCall { token, call: &call, ticket, read_ms, list, is_whole };
             match side.degraded.on_lease_call(self.now, local) {
                 Continue(held_as) => pending.held_as = Some(held_as),
                 Break(it) => return self.answer_lease(&pending, LeaseResult::Decided(it, ticket)),

@@ -167,7 +167,10 @@ impl ServiceHandler<'_> {
         let (service, id) = (&report.data_info_id, &report.register_id);
         let registrations = &mut self.side.registrations;
         match report.event {
-            ClaimEvent::Replaced(claim) => {
+            ClaimEvent::Replaced { claim, waited_ms } => {
+                if self.now.wall_ms.saturating_sub(claim.timestamp.unsigned_abs()) < waited_ms {
+                    return;
+                }
                 let actions = &mut self.side.registration_actions;
                 registrations.end_graces(service, id, Some(claim), Cause::Moved, actions);
                 self.perform_registration_actions();

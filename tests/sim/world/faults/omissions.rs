@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rollcall_cluster::arrival::PeerArrival;
 use rollcall_cluster::exchange::{Removal, ToData, ToSession};
-use rollcall_cluster::lease::LeaseDate;
+use rollcall_cluster::peer_message::CopyProgress;
 use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_cluster::replication::{StreamPoint, StreamResume, ToReplica};
 use rollcall_cluster::resync::Resync;
@@ -578,7 +578,7 @@ impl SimWorld {
                 | PeerPayload::RetainedEntries { attempt, to: position, .. },
             ) => PeerPayload::ReplicaAck { attempt: *attempt, position: *position },
             (OmittedRule::PreviousReplicasQueried, PeerPayload::RecoveryRequest { .. }) => {
-                PeerPayload::RecoveryResponse(Vec::new(), LeaseDate::LOWEST)
+                PeerPayload::RecoveryResponse(Vec::new(), CopyProgress::NONE)
             }
             _ => return None,
         };

@@ -161,6 +161,7 @@ impl SimWorld {
     }
 
     pub(in crate::world) fn note_loss_of_only_copy(&mut self, slots: &[Slot]) {
+        self.renew_leases_in(slots);
         for service in self.services_in(slots) {
             self.exemptions.only_copy_removed_at[service] = self.now.monotonic;
         }

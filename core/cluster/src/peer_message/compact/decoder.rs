@@ -10,6 +10,7 @@ use super::{Context, envelope, kind, shape};
 use crate::exchange::{DatumChange, ToData, ToSession, Token};
 use crate::lease::{LeaseDate, SlotDates};
 use crate::limits;
+use crate::peer_message::CopyProgress;
 use crate::peer_message::{PeerMessage, PeerPayload, RetainedEntry};
 use crate::replication::{
     Position, ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ShortList, ToReplica,
@@ -144,7 +145,11 @@ impl FrameReader<'_> {
             kind::RESYNC => PeerPayload::Resync(self.resync()?),
             kind::RECOVERY_RESPONSE => PeerPayload::RecoveryResponse(
                 self.list(Self::visible_list)?,
-                LeaseDate(self.input.number()?),
+                CopyProgress {
+                    version: DatumVersion::new(self.input.number()?),
+                    lease_date: LeaseDate(self.input.number()?),
+                    lease_date_age_ms: self.input.number()?,
+                },
             ),
             _ => return None,
         })

@@ -117,9 +117,11 @@ impl PayloadWriter<'_> {
                 self.resync(resync);
                 kind::RESYNC
             }
-            PeerPayload::RecoveryResponse(lists, date) => {
+            PeerPayload::RecoveryResponse(lists, progress) => {
                 self.list(lists, Self::visible_list);
-                write_number(date.0, self.out);
+                write_number(progress.version.number(), self.out);
+                write_number(progress.lease_date.0, self.out);
+                write_number(progress.lease_date_age_ms, self.out);
                 kind::RECOVERY_RESPONSE
             }
             _ => self.bincode(payload),

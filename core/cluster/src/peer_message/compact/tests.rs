@@ -251,7 +251,11 @@ impl Generator {
             }),
             6 => PeerPayload::RecoveryResponse(
                 self.list(Self::visible_list),
-                LeaseDate(self.number()),
+                crate::peer_message::CopyProgress {
+                    version: DatumVersion::new(self.number() >> 1),
+                    lease_date: LeaseDate(self.number()),
+                    lease_date_age_ms: self.number(),
+                },
             ),
             7 => PeerPayload::Sealed { position: to },
             8 => {

@@ -18,6 +18,7 @@ use serde::de::{DeserializeSeed, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use super::{PublisherOrigin, PublisherRecord, Record, RecordError, RegisterIdRef, ServiceParts};
+use crate::leases::KnownDate;
 use crate::limits::JOURNAL_RECORD_BYTES_MAX;
 pub use encoder::BatchEncoder;
 
@@ -58,6 +59,7 @@ enum EncodedRecord<'a> {
     LeaseDate {
         slot_start: u64,
         date: LeaseDate,
+        since_ms: u64,
     },
 }
 
@@ -163,8 +165,8 @@ impl<'a> BatchDecoder<'a> {
                 Ok(Record::VersionLimit { version: DatumVersion::new(version) })
             }
             EncodedRecord::Sealed => Ok(Record::Sealed),
-            EncodedRecord::LeaseDate { slot_start, date } => {
-                Ok(Record::LeaseDate { slot_start, date })
+            EncodedRecord::LeaseDate { slot_start, date, since_ms } => {
+                Ok(Record::LeaseDate { slot_start, known: KnownDate { date, since_ms } })
             }
         }
     }

@@ -370,7 +370,7 @@ fn a_replacement_is_reported_again_after_a_broken_link_while_both_claims_exist()
         nodes.put_claim(&old);
         nodes.put_claim(&new);
 
-        let event = ClaimEvent::Replaced(old.precedence);
+        let event = ClaimEvent::Replaced { claim: old.precedence, waited_ms: 0 };
         let report = ToSession::report(id("s"), old.register_id.clone(), event);
         assert_eq!(nodes.sent_after_link(B), []);
         assert_eq!(nodes.sent_after_link(C), [(A, C, report)]);

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_cluster::exchange::{ToData, Token};
 use rollcall_cluster::lease::{
@@ -29,6 +30,8 @@ pub(in crate::session) struct LocalCall<'a> {
     pub(in crate::session) token: Token,
     pub(in crate::session) call: &'a Arc<LeaseCall>,
     pub(in crate::session) ticket: LeaseDate,
+    /// When the request was read, in Unix milliseconds.
+    pub(in crate::session) read_ms: u64,
     /// The last known list.
     pub(in crate::session) list: Option<&'a Publishers>,
     /// It had all publishers when the node became isolated, and no client can have registered behind a partition since.
@@ -100,7 +103,7 @@ impl LocalLeases {
         now: Now,
         local: LocalCall<'_>,
     ) -> ControlFlow<LeaseOutcome, LeaseOutcome> {
-        let LocalCall { token, call, ticket, list, is_whole } = local;
+        let LocalCall { token, call, ticket, read_ms, list, is_whole } = local;
         let found = self.find(call, list);
         let keyless = found.as_ref().filter(|it| !LeaseKey::of(&call.id).matches(&it.register_id));
         let call = &keyless.map_or_else(|| Arc::clone(call), |it| Arc::new(call.about(it)));
@@ -130,10 +133,14 @@ impl LocalLeases {
             }
             _ => Arc::clone(call),
         };
-        let (at, has_replaced) = (now.monotonic, outcome == LeaseOutcome::Changed);
-        let held = Change::Held { token, ticket, at, has_replaced };
+        // The client may have deregistered at another node while this one was stalled.
+        let waited_ms = call.action.terms().map_or(0, |_| now.wall_ms.saturating_sub(read_ms));
+        let at = now.monotonic - Duration::from_millis(waited_ms);
+        let held =
+            Change::Held { token, ticket, at, has_replaced: outcome == LeaseOutcome::Changed };
         let mut lease = LocalLease::new(now, &call, found.as_deref(), held);
-        (lease.ticket, lease.timer) = (ticket, call.action.terms().map(|it| (it.clone(), at)));
+        (lease.ticket, lease.timer) =
+            (ticket, call.action.terms().map(|it| (it.clone(), now.monotonic)));
         self.waiting.push((token, key.clone(), self.leases.insert(key, lease)));
         Continue(outcome)
     }

@@ -86,6 +86,15 @@ impl SimWorld {
             && grpc.wire.is_some_and(|(target, _)| target.node == node && self.is_alive(target))
     }
 
+    /// Has the leases of slots that have lost every copy renewed before the run ends. Only that restores them.
+    pub(in crate::world) fn renew_leases_in(&mut self, slots: &[Slot]) {
+        for app in 0..self.fleet.apps.len() {
+            if self.is_in(slots, &self.fleet.services[self.fleet.apps[app].provider.service]) {
+                self.renew_within_excuse(app);
+            }
+        }
+    }
+
     /// Forgets the lists that only the deposed owner of a slot knows.
     pub(in crate::world) fn forget_lost_fleet_lists(&mut self, slot: Slot, row: &SlotRow) {
         self.forget_unreplicated_health(slot, row);

@@ -56,10 +56,11 @@ impl JournalEntry<'_> {
                 write_number(version.number(), out);
             }
             Self::Sealed => out.push(SEALED),
-            Self::LeaseDate { slot_start, date } => {
+            Self::LeaseDate { slot_start, known } => {
                 out.push(LEASE_DATE);
                 write_number(slot_start, out);
-                write_number(date.0, out);
+                write_number(known.date.0, out);
+                write_number(known.since_ms, out);
             }
         }
     }
