@@ -20,6 +20,7 @@ mod output;
 mod persistent;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_cluster::load::LoadSigns;
 use rollcall_cluster::peer_message::{PeerMessage, PeerPayload};
@@ -316,6 +317,12 @@ impl<O: Observer> Engine<O> {
     pub fn set_cluster_load(&mut self, load: LoadSigns) {
         self.session.set_obstacle(self.now.monotonic, load.is_obstacle());
         self.data.set_obstacle(self.now.monotonic, load.is_obstacle());
+    }
+
+    /// Records that this core has stalled. Its monotonic clock lacks that time.
+    pub(crate) fn on_stall(&mut self, length: Duration) {
+        self.data.renewal_conditions().on_stall(self.now.monotonic);
+        self.session.on_stall(length);
     }
 
     /// Sets the peers that have missed a heartbeat. The lists that they own may be out of date here.

@@ -23,8 +23,8 @@
 //! 7. **Outbox.** A session keeps each confirmed write for a while, and sends it in its resyncs. The later date wins. This covers
 //!    the loss of an owner together with its first replica.
 //! 8. **Isolation.** An isolated node holds each write with its ticket, and shows it in its degraded lists. When it heals, rule 2
-//!    decides. Of two held writes, the one that was held for the shorter time wins, and in doubt a deregistration. A held write
-//!    also replaces what a slot has recovered from copies that had stopped before it.
+//!    decides. The owner returns the age of the state that makes it stale, and the node repeats it with a new ticket only if it is
+//!    younger. No delay can make that wrong. Of two held writes the younger one wins, and in doubt a deregistration.
 //!
 //! This module has what all those places share.
 
@@ -33,10 +33,9 @@ mod claim;
 mod request;
 mod ticket;
 
-pub(crate) use caller::{adopt_credentials, has_login_of, is_importer};
+pub(crate) use caller::{adopt_credentials, has_login_of};
 pub(crate) use claim::{
-    ClaimOrigin, LeaseKey, claim_for, digest_of, find_claim, redescribed, retimed, terms_of,
-    with_health,
+    LeaseKey, claim_for, digest_of, find_claim, redescribed, retimed, terms_of, with_health,
 };
 pub(crate) use request::first_timeout;
 pub use request::{LeaseReply, LeaseRequest};

@@ -26,6 +26,7 @@ mod write_epoch;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_cluster::admission::WorkProgress;
 use rollcall_cluster::history::Cause;
@@ -109,6 +110,10 @@ impl Session {
     /// Sets whether an obstacle postpones the ends of grace periods.
     pub(crate) fn set_obstacle(&mut self, now: Instant, is_ongoing: bool) {
         self.service_side.set_obstacle(now, is_ongoing);
+    }
+
+    pub(crate) fn on_stall(&mut self, length: Duration) {
+        self.service_side.on_stall(length);
     }
 
     /// Sets the peers that have missed a heartbeat.

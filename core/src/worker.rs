@@ -161,8 +161,7 @@ impl<R> WorkerMachine<R> {
             host.perform(WorkerEffect::Stalled(length));
             host.update_table(|table, engine| {
                 table.on_stall(length);
-                let now = engine.now().monotonic;
-                engine.data_mut().renewal_conditions().on_stall(now);
+                engine.on_stall(length);
             });
         }
         let mut worked = match turn.kind {

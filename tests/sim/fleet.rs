@@ -385,6 +385,11 @@ fn a_registration_follows_a_deregistration_at_another_isolated_node() {
 }
 
 #[test]
+fn a_held_write_replaces_an_earlier_one_behind_the_partition() {
+    soak_seeds_hold(&[2_850_001_630]);
+}
+
+#[test]
 fn a_change_that_has_waited_for_a_stall_replaces_the_claim_of_a_closed_connection() {
     soak_seeds_hold(&[2_820_001_040]);
 }

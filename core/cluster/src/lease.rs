@@ -180,8 +180,8 @@ pub enum LeaseOutcome {
     Ended,
     /// The caller has no such lease.
     Unknown,
-    /// Nothing, because the lease was written after the ticket.
-    Stale,
+    /// Nothing, because the lease was written after the ticket. That was at least this long ago.
+    Stale(Duration),
     /// Nothing, because of a limit on lists or memory.
     NoRoom(OwnerLimit),
     /// Nothing, because of the caller's permissions or the limit of its address.
@@ -189,6 +189,8 @@ pub enum LeaseOutcome {
 }
 
 impl LeaseOutcome {
+    pub const STALE: Self = Self::Stale(Duration::ZERO);
+
     pub fn refused(kind: RefusalKind, reason: &str) -> Self {
         Self::Refused(Box::new(Refusal::new(kind, reason.to_owned())))
     }
@@ -217,6 +219,8 @@ pub struct ReplicatedLease {
     pub earlier: Vec<HeartbeatDigest>,
     /// The time until it becomes unhealthy or is removed.
     pub left: TimeLeft,
+    /// The age of its latest write, if an isolated node has held that.
+    pub held_for: Option<Duration>,
 }
 
 #[cfg(test)]

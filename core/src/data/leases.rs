@@ -19,6 +19,7 @@ use std::sync::Arc;
 use rollcall_cluster::admission::connections::Admission;
 use rollcall_protocol::machine::Now;
 
+use self::bans::Bans;
 use super::Data;
 use super::topology::Standalone;
 use crate::access::Guard;
@@ -60,10 +61,10 @@ impl Data {
     /// Ends the leases that were registered with a certificate whose name is revoked.
     pub fn end_leases_of_certificates(&mut self, now: Now, is_revoked: bans::IsRevoked) {
         let state = &mut self.state;
+        state.leases.bans.add_certificates(now.wall_ms, is_revoked);
         match self.cluster.as_deref_mut() {
-            Some(topology) => LeaseWriter { now, state, topology }.revoke_certificates(is_revoked),
-            None => LeaseWriter { now, state, topology: &mut Standalone }
-                .revoke_certificates(is_revoked),
+            Some(topology) => LeaseWriter { now, state, topology }.end_all(Bans::cause),
+            None => LeaseWriter { now, state, topology: &mut Standalone }.end_all(Bans::cause),
         }
     }
 }

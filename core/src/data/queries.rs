@@ -159,7 +159,8 @@ impl Data {
         stats.publishers_awaiting = state.retention.awaited_count() as u64;
         let cluster = self.cluster.as_ref();
         // A cluster node charges them with everything else that it stores.
-        let charged = state.capacity.awaited_bytes() + state.leases.charged_bytes();
+        let of_leases = state.leases.share.as_ref().map_or(0, |share| share.used());
+        let charged = state.capacity.awaited_bytes() + of_leases;
         stats.published_bytes = cluster.map_or(charged as u64, |_| 0);
         stats.said_awaiting_copies = cluster.map_or(0, |it| it.unreplicated_count() as u64);
         stats.replicas_loading = cluster.map_or(0, |it| it.loading_replica_count() as u64);

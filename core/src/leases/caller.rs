@@ -6,7 +6,6 @@ use std::sync::Arc;
 use rollcall_meta_core::auth::Proof;
 use rollcall_protocol::model::names::{DataInfoId, RegisterId, mix};
 use rollcall_protocol::model::publisher::Publisher;
-use rollcall_protocol::nacos::placeholder;
 
 use super::claim::LeaseKey;
 use crate::access::cut_offs::LeaseClientId;
@@ -14,13 +13,8 @@ use crate::access::{Caller, KeyChange};
 
 impl KeyChange {
     /// Whether it takes a service from the caller of a lease. Without a caller, the lease's id shows the key.
-    pub(crate) fn ends_lease(
-        &self,
-        caller: Option<&Caller>,
-        id: &RegisterId,
-        of: &DataInfoId,
-    ) -> bool {
-        match caller {
+    pub(crate) fn ends_lease(&self, by: Option<&Caller>, id: &RegisterId, of: &DataInfoId) -> bool {
+        match by {
             Some(it) => !self.after.may_publish(it, of) && self.before.may_publish(it, of),
             None => self.ends_publisher(id, of),
         }
@@ -32,21 +26,13 @@ pub(crate) fn adopt_credentials(holder: &mut Caller, heartbeat: &Caller) -> bool
     match (&mut holder.principal, &heartbeat.principal) {
         (None, principal) => {
             let login = principal.as_ref().or(heartbeat.login.as_deref());
-            let is_new = login.is_some() && login != holder.login.as_deref();
-            if is_new {
-                holder.login = login.cloned().map(Arc::new);
-            }
-            is_new
+            let login = login.filter(|&it| Some(it) != holder.login.as_deref());
+            login.map(|it| holder.login = Some(Arc::new(it.clone()))).is_some()
         }
         (Some(owner), Some(later)) => {
-            let is_new = later.proof != owner.proof
-                && later.proof != Proof::Lasting
-                && later.name == owner.name
-                && !owner.is_certificate();
-            if is_new {
-                owner.proof = later.proof;
-            }
-            is_new
+            let is_same_key = later.name == owner.name && !owner.is_certificate();
+            let is_valid = is_same_key && later.proof != Proof::Lasting;
+            is_valid && std::mem::replace(&mut owner.proof, later.proof) != later.proof
         }
         (Some(_), None) => false,
     }
@@ -56,11 +42,6 @@ pub(crate) fn adopt_credentials(holder: &mut Caller, heartbeat: &Caller) -> bool
 pub(crate) fn has_login_of(holder: Option<&Caller>, sender: &Caller) -> bool {
     let both = holder.and_then(|it| it.login.as_ref()).zip(sender.principal.as_ref());
     both.is_some_and(|(login, principal)| login.name == principal.name)
-}
-
-/// Whether the caller may keep placeholders. One address sends those of all hosts.
-pub(crate) fn is_importer(caller: &Caller) -> bool {
-    caller.is_operator || caller.user() == placeholder::KEY
 }
 
 impl LeaseClientId {

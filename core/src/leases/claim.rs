@@ -46,35 +46,24 @@ fn address_in(id: &RegisterId) -> Option<&str> {
     placeholder::name_in(id).is_none().then(|| &text[..=end])
 }
 
-/// When and how a write has come about.
-#[derive(Clone, Copy)]
-pub(crate) struct ClaimOrigin<'a> {
-    pub(crate) date: LeaseDate,
-    /// When the client has sent it, in Unix milliseconds. That ranks it among the claims of connections to the same id.
-    pub(crate) sent_ms: u64,
-    /// The lease's claim so far.
-    pub(crate) previous: Option<&'a Publisher>,
-}
-
-/// The claim that a write lists.
+/// The claim that a write lists. `sent_ms` ranks it among the claims of connections to the same id.
 pub(crate) fn claim_for(
     call: &LeaseCall,
     terms: &LeaseTerms,
-    origin: ClaimOrigin<'_>,
+    previous: Option<&Publisher>,
+    date: LeaseDate,
+    sent_ms: u64,
 ) -> Publisher {
-    let previous = origin.previous.filter(|it| it.register_id == call.id);
+    let previous = previous.filter(|it| it.register_id == call.id);
     let renewed = previous.filter(|it| it.boxes == terms.boxes);
-    let registered_ms = renewed.map_or(origin.sent_ms, |it| it.registered.wall_ms());
+    let registered_ms = renewed.map_or(sent_ms, |it| it.registered.wall_ms());
     // Each request may come from another port.
     let address = previous.map(|it| it.address.into());
     let address = address.filter(|it: &std::net::SocketAddr| it.ip() == call.caller.peer.ip());
     Publisher {
         register_id: call.id.clone(),
         holder: Holder::LEASE,
-        precedence: Precedence {
-            stamp: origin.date.0,
-            ..Precedence::unversioned_at(origin.sent_ms)
-        },
+        precedence: Precedence { stamp: date.0, ..Precedence::unversioned_at(sent_ms) },
         address: address.unwrap_or(call.caller.peer).into(),
         registered: Registered::new(registered_ms, lifetime_of(terms.timers)),
         boxes: terms.boxes.clone(),

@@ -36,19 +36,18 @@ fn milliseconds(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
+fn terms_with(value: &str, timers: LeaseTimers, is_healthy: bool) -> LeaseTerms {
+    LeaseTerms { boxes: Boxes::from_text(value), zone: Name::default(), timers, is_healthy }
+}
+
 pub(super) fn instance_terms(instance: &Instance) -> LeaseTerms {
-    LeaseTerms {
-        boxes: Boxes::from_text(&instance.to_string()),
-        zone: Name::default(),
-        timers: instance_timers(instance),
-        is_healthy: instance.healthy,
-    }
+    terms_with(&instance.to_string(), instance_timers(instance), instance.healthy)
 }
 
 /// A client's request about one lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseRequest {
-    service: DataInfoId,
+    pub(crate) service: DataInfoId,
     /// The id of the registration before it is scoped to its owner, unless a name in it is too long.
     id: Result<RegisterId, Refusal>,
     action: LeaseAction,
@@ -57,12 +56,7 @@ pub struct LeaseRequest {
 impl LeaseRequest {
     /// Registers a `/v1` provider with `value`, or renews it.
     pub fn put_provider(service: DataInfoId, provider: &str, value: &str, ttl: Duration) -> Self {
-        let terms = LeaseTerms {
-            boxes: Boxes::from_text(value),
-            zone: Name::default(),
-            timers: provider_timers(ttl),
-            is_healthy: true,
-        };
+        let terms = terms_with(value, provider_timers(ttl), true);
         Self::for_provider(service, provider, LeaseAction::Put(terms))
     }
 
@@ -93,11 +87,6 @@ impl LeaseRequest {
     /// Deregisters the Nacos instance with this address, in whichever cluster.
     pub fn end_instance(service: DataInfoId, instance: &Instance) -> Self {
         Self::for_instance(service, instance, LeaseAction::End)
-    }
-
-    /// The service, on which the caller needs the permission to publish.
-    pub fn service(&self) -> &DataInfoId {
-        &self.service
     }
 
     /// The call of a client that has this grant. `zone_of` returns the zone of a registration id.

@@ -45,12 +45,10 @@ pub struct LeaseAttempt {
 /// The result of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaseResult {
-    /// The owner or an isolated node has decided. A stale write may be repeated with this date.
+    /// The owner or an isolated node has decided, or the call has timed out as stale. A recent write may be repeated with this date.
     Decided(LeaseOutcome, LeaseDate),
     /// The node has become isolated. It serves the write if that is repeated with this ticket, which it had.
     Interrupted(LeaseDate),
-    /// The owner has not answered in time. The call may still take effect.
-    Unanswered,
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ impl<H: TableHost> VirtualConnections<H> {
     }
 
     fn admit_lease(&mut self, by: &Caller, request: LeaseRequest) -> Result<LeaseAttempt, Refusal> {
-        let grant = self.options.guard.authorize(by, Permission::Publish, request.service())?;
+        let grant = self.options.guard.authorize(by, Permission::Publish, &request.service)?;
         self.refuse_if_removed()?;
         let call = request.into_call(&grant, |id| self.zone_of(id))?;
         let bytes_max = limits::PUBLISHER_BYTES_MAX;
@@ -61,28 +61,26 @@ impl<H: TableHost> VirtualConnections<H> {
         self.lease_calls -= 1;
         let LeaseAttempt { call, read_ms, .. } = &lease.attempt;
         let is_recent = self.now.wall_ms.abs_diff(*read_ms) < limits::LEASE_RETRY_AGE_MS_MAX;
-        let ticket = match result {
-            LeaseResult::Decided(LeaseOutcome::Stale, date) if is_recent => Some(date),
-            LeaseResult::Interrupted(ticket) => Some(ticket),
-            LeaseResult::Decided(..) | LeaseResult::Unanswered => None,
+        let (outcome, ticket) = match result {
+            LeaseResult::Decided(it @ LeaseOutcome::Stale(_), date) if is_recent => {
+                (it, Some(date))
+            }
+            LeaseResult::Decided(outcome, _) => (outcome, None),
+            LeaseResult::Interrupted(ticket) => (LeaseOutcome::STALE, Some(ticket)),
         };
         if ticket.is_some() && !call.action.is_heartbeat() && self.host.is_waiting(&lease.call) {
             lease.attempt.ticket = ticket;
             return self.submit_lease(*lease);
         }
-        let reply = self.reply_to(&call.action, result);
+        let reply = self.reply_to(&call.action, outcome);
         self.respond(lease.call, reply.map(Reply::Lease));
     }
 
     /// A node that is cut off refuses what its front ends take for a renewal, so that the client goes to another node.
-    fn reply_to(&self, action: &LeaseAction, result: LeaseResult) -> Result<LeaseReply, Refusal> {
+    fn reply_to(&self, action: &LeaseAction, outcome: LeaseOutcome) -> Result<LeaseReply, Refusal> {
         let timers = action.terms().map(|terms| terms.timers);
         let default_ms = limits::LEASE_INTERVAL_DEFAULT.as_millis() as u32;
         let interval_ms = timers.map_or(default_ms, |timers| timers.interval_ms);
-        let outcome = match result {
-            LeaseResult::Decided(outcome, _) => outcome,
-            LeaseResult::Interrupted(_) | LeaseResult::Unanswered => LeaseOutcome::Stale,
-        };
         if *action == LeaseAction::End {
             self.refuse_if_cut_off()?;
         }
@@ -104,10 +102,10 @@ impl<H: TableHost> VirtualConnections<H> {
             }
             LeaseOutcome::Ended => Ok(LeaseReply::Ended),
             LeaseOutcome::Unknown => Ok(LeaseReply::Unknown),
-            LeaseOutcome::Stale if action.is_heartbeat() => {
+            LeaseOutcome::Stale(_) if action.is_heartbeat() => {
                 Ok(LeaseReply::FullHeartbeatDue { interval_ms })
             }
-            LeaseOutcome::Stale => Err(RefusalReason::Unconfirmed.into()),
+            LeaseOutcome::Stale(_) => Err(RefusalReason::Unconfirmed.into()),
             LeaseOutcome::NoRoom(limit) => Err(RefusalReason::from(limit).into()),
             LeaseOutcome::Refused(refusal) => Err(*refusal),
         }

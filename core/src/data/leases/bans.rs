@@ -41,6 +41,11 @@ impl Bans {
         self.keys = keys;
     }
 
+    pub(super) fn add_certificates(&mut self, now_ms: u64, is_revoked: IsRevoked) {
+        self.certificates.push_front((now_ms, is_revoked));
+        self.certificates.truncate(limits::LEASE_BANS_MAX);
+    }
+
     /// Why a lease may not exist.
     pub(super) fn cause(&self, (service, claim, caller): Holding<'_>) -> Option<Cause> {
         let has_lost_key =
@@ -75,14 +80,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
         self.end_all(Bans::cause);
     }
 
-    pub(super) fn revoke_certificates(&mut self, is_revoked: IsRevoked) {
-        let certificates = &mut self.state.leases.bans.certificates;
-        certificates.push_front((self.now.wall_ms, is_revoked));
-        certificates.truncate(limits::LEASE_BANS_MAX);
-        self.end_all(Bans::cause);
-    }
-
-    fn end_all(&mut self, cause_of: impl Fn(&Bans, Holding<'_>) -> Option<Cause>) {
+    pub(super) fn end_all(&mut self, cause_of: impl Fn(&Bans, Holding<'_>) -> Option<Cause>) {
         let datums = self.state.datums.iter().take_while(|_| !self.state.leases.is_empty());
         let served = datums.map(|(service, _)| service).filter(|it| self.topology.may_remove(it));
         self.end_in(&Vec::from_iter(served.cloned()), cause_of);

@@ -7,18 +7,18 @@ use rollcall_cluster::history::Cause;
 use rollcall_cluster::lease::{
     LeaseAction, LeaseCall, LeaseDate, LeaseOutcome, LeaseResponse, LeaseTerms, SentCall, Standing,
 };
-use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::NodeCore;
 use rollcall_protocol::model::publisher::{Holder, Publisher};
 use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::refusal::RefusalKind;
 
-use super::table::{HeldAt, Lease, key_of};
+use super::table::{Lease, WrittenAt, key_of};
 use super::writer::{Found, LeaseWriter};
 use crate::data::retention::deregistration::Deregistration;
 use crate::data::topology::Topology;
 use crate::data::{Effect, memory};
-use crate::leases::{ClaimOrigin, claim_for, first_timeout, redescribed, retimed};
+use crate::leases::{claim_for, first_timeout, redescribed, retimed};
 use crate::limits::{self, ClientTimes};
 
 /// A call as the owner gets it.
@@ -38,15 +38,17 @@ impl Write<'_> {
         }
     }
 
-    /// Orders it among held writes. The time on a link is unknown, so a deregistration counts as slightly later than it was.
-    fn held_at(self, now: Now) -> Option<HeldAt> {
-        let (Standing::Held { held_for, .. }, action) = (self.standing, &self.call.action) else {
-            return None;
-        };
-        let is_end = *action == LeaseAction::End;
-        let now = now.monotonic.since(Instant::default()) + limits::LEASE_LAG_MIN * is_end.into();
-        let at = HeldAt(now.as_millis().cast_signed() - held_for.as_millis().cast_signed());
-        (is_end || action.terms().is_some()).then_some(at)
+    /// The time on a link is unknown, so in doubt a deregistration counts as later than a held registration.
+    fn written_at(self, now: Instant) -> WrittenAt {
+        let margin = limits::LEASE_LAG_MIN * u32::from(self.call.action == LeaseAction::End);
+        match self.standing {
+            Standing::Held { held_for, .. } => WrittenAt::before(now + margin, held_for),
+            _ => WrittenAt::before(now, Duration::ZERO),
+        }
+    }
+
+    fn is_held(self) -> bool {
+        matches!(self.standing, Standing::Held { .. })
     }
 
     /// Whether it may replace a state with this date.
@@ -98,30 +100,28 @@ impl<T: Topology> LeaseWriter<'_, T> {
             }
             found => found,
         };
-        let held_at_of = |it: &Found| self.state.leases.get(&it.key)?.held_at;
-        let listed = found.as_ref().map(|it| (self.date_of(it), held_at_of(it)));
+        let (now, slot_start) = (self.now.monotonic, self.topology.slot_start(&call.service));
+        let time_of = |it: &Found| Some(self.state.leases.get(&it.key)?.written_at);
+        let listed = found.as_ref().map(|it| (self.date_of(it), time_of(it)));
         let ended = found.as_ref().is_none_or(|it| it.key != key).then(|| self.tombstone_of(&key));
-        let (date, last_held_at) = listed.max(ended).unwrap_or_default();
-        let held_at = write.held_at(self.now);
-        let is_later = match held_at.zip(last_held_at) {
-            Some((own, last)) if own >= last || found.is_some() => own >= last,
-            _ => write.follows(date) || self.follows_recovery(write, date),
-        };
+        let (date, written_at) = listed.max(ended).unwrap_or_default();
+        let recovered = self.state.leases.dates.recovered_age(self.now.wall_ms, slot_start, date);
         let lease = found.as_ref().and_then(|found| self.state.leases.get_mut(&found.key));
-        if !is_later {
+        let was_held = lease.as_ref().is_some_and(|it| it.was_held);
+        let is_overtaken = was_held && write.is_held() && Some(write.written_at(now)) < written_at;
+        if !write.follows(date) || is_overtaken {
             // A held registration still shows that its client was alive.
-            let is_registration = held_at.is_some() && call.action != LeaseAction::End;
+            let is_registration = write.is_held() && call.action.terms().is_some();
             if let Some(lease) = lease.filter(|it| it.is_healthy && is_registration) {
-                let left = first_timeout(lease.timers, true).saturating_sub(write.age());
-                lease.extend_to(self.now.monotonic + left);
+                lease.extend_to(now + first_timeout(lease.timers, true) - write.age());
             }
-            return LeaseOutcome::Stale;
+            let age = written_at.map_or(Duration::ZERO, |at| at.age(now));
+            return LeaseOutcome::Stale(if was_held { age } else { age.max(recovered) });
         }
         // A request may have reached this owner later than the node that has expired the lease.
         let silence = write.age().saturating_sub(limits::LEASE_LAG_MIN);
         let was_renewed = lease.is_some_and(|it| {
-            it.renewed_at
-                .is_some_and(|at| self.now.monotonic < at + it.timers.removed_after.min(silence))
+            it.renewed_at.is_some_and(|at| now < at + it.timers.removed_after.min(silence))
         });
         let date = match (write.standing, &call.action) {
             (Standing::Confirmed { date, .. }, _) => date,
@@ -144,14 +144,6 @@ impl<T: Topology> LeaseWriter<'_, T> {
         }
     }
 
-    /// Whether a date is from copies that had stopped before a held write. Its ticket lacks their last second.
-    fn follows_recovery(&self, Write { call, standing, .. }: Write<'_>, date: LeaseDate) -> bool {
-        let recovered = self.state.leases.dates.recovered(self.topology.slot_start(&call.service));
-        let age = Duration::from_millis(self.now.wall_ms.saturating_sub(recovered.since_ms));
-        date <= recovered.date
-            && matches!(standing, Standing::Held { held_for, .. } if held_for < age.saturating_sub(limits::LEASE_LAG_MIN))
-    }
-
     /// Returns the outcome of a refusal as its error.
     pub(super) fn put(
         &mut self,
@@ -166,7 +158,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
         }
         let (key, before) = (key_of(service, &call.id), previous.as_ref().map(|it| &*it.claim));
         let sent_ms = now.wall_ms.saturating_sub(age.as_millis() as u64);
-        let mut claim = claim_for(call, terms, ClaimOrigin { date, sent_ms, previous: before });
+        let mut claim = claim_for(call, terms, before, date, sent_ms);
         let timeout = first_timeout(terms.timers, terms.is_healthy);
         // The renewals of a stored write may have gone to other nodes.
         let left = timeout.saturating_sub(age).max(timeout.min(ClientTimes::LEASE.grace));
@@ -174,7 +166,8 @@ impl<T: Topology> LeaseWriter<'_, T> {
             caller: Some(call.caller.clone()),
             deadline: now.monotonic + left,
             renewed_at: Some(now.monotonic - age),
-            held_at: write.held_at(now),
+            written_at: write.written_at(now.monotonic),
+            was_held: write.is_held(),
             charged_bytes: Self::charge_for(service, &claim),
             ..Lease::new(now.monotonic, call.id.clone(), terms.timers, terms.is_healthy)
         };
@@ -191,8 +184,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
             Some(it) if has_same_timers && it.looks_the_same_as(&claim) => LeaseOutcome::Unchanged,
             Some(_) => LeaseOutcome::Changed,
         };
-        self.state.leases.insert(key.clone(), lease);
-        self.state.leases.schedule(&key);
+        self.state.leases.serve(&key, lease);
         self.list(service, claim, Cause::Registered);
         match previous {
             Some(found) if found.key != key => self.end(&found, date, Cause::Replaced),
@@ -214,8 +206,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
     ) -> Result<(), LeaseOutcome> {
         let (service, bans) = (&write.call.service, &self.state.leases.bans);
         // A write can be held through any number of changes of the keys.
-        let is_denied = write.held_at(self.now).is_some()
-            && !bans.keys.may_publish(&write.call.caller, service);
+        let is_denied = write.is_held() && !bans.keys.may_publish(&write.call.caller, service);
         if is_denied || bans.cause((service, claim, lease.caller.as_ref())).is_some() {
             let reason = "the permissions of this client have just changed; retry";
             return Err(LeaseOutcome::refused(RefusalKind::Unavailable, reason));
@@ -265,10 +256,10 @@ impl<T: Topology> LeaseWriter<'_, T> {
         if let Some(found) = &found {
             self.end(found, date, Cause::Deregistered);
         }
-        if !write.is_waiting() || found.as_ref().is_none_or(|found| found.key != key) {
-            self.leave_tombstone(key, (date, write.held_at(now)));
+        if found.as_ref().is_none_or(|found| found.key != key) {
             self.topology.mark_dirty(service, None);
         }
+        self.leave_tombstone(key, (date, Some(write.written_at(now.monotonic))));
         self.record_date(self.topology.slot_start(service), date);
         // It also ends the grace period of a gRPC connection that had the same instance, and the overrides.
         let id = found.as_ref().map_or(&call.id, |found| &found.claim.register_id);

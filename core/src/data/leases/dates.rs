@@ -3,13 +3,14 @@
 //! A slot is named by the first hash of its range, which a journal can store without knowing the slot table.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use rollcall_cluster::lease::{LeaseDate, SlotDates};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::memory;
 use rollcall_protocol::support::budget::RemovalAllowance;
 
-use super::table::{HeldAt, TableKey};
+use super::table::{TableKey, WrittenAt};
 use crate::leases::KnownDate;
 use crate::limits;
 
@@ -26,8 +27,8 @@ struct SlotState {
     next_floor: LeaseDate,
 }
 
-/// The date of a lease that has ended, and when an isolated node has read its deregistration, if one has.
-pub(super) type Tombstone = (LeaseDate, Option<HeldAt>);
+/// The date of a lease that has ended, and the time of its deregistration, if that is known.
+pub(super) type Tombstone = (LeaseDate, Option<WrittenAt>);
 
 /// The dates that no claim carries.
 #[derive(Debug, Default)]
@@ -38,7 +39,7 @@ pub(in crate::data) struct LeaseDates {
     forgets_at: Option<Instant>,
     pub(super) allowance: RemovalAllowance,
     /// The slots whose latest date some session nodes have not received.
-    unannounced: BTreeSet<u64>,
+    pub(super) unannounced: BTreeSet<u64>,
     announces_at: Instant,
 }
 
@@ -68,12 +69,18 @@ impl LeaseDates {
         self.import(since_ms, slot_start, SlotDates { latest: date, ended: date });
     }
 
-    pub(super) fn on_recovered(&mut self, slot_start: u64) {
-        self.slots.entry(slot_start).and_modify(|it| it.recovered = it.latest);
+    /// Ends a takeover.
+    pub(super) fn on_serving(&mut self, slot_start: u64, is_recovery: bool) {
+        if let Some(slot) = self.slots.get_mut(&slot_start) {
+            slot.recovered = if is_recovery { slot.latest } else { slot.recovered };
+            self.unannounced.insert(slot_start);
+        }
     }
 
-    pub(super) fn recovered(&self, slot_start: u64) -> KnownDate {
-        self.slots.get(&slot_start).map(|it| it.recovered).unwrap_or_default()
+    /// How long the copies from which this owner has recovered a slot have had a date, if they had it.
+    pub(super) fn recovered_age(&self, now_ms: u64, slot_start: u64, date: LeaseDate) -> Duration {
+        let known = self.slots.get(&slot_start).map(|it| it.recovered).filter(|it| date <= it.date);
+        Duration::from_millis(known.map_or(0, |it| now_ms.saturating_sub(it.since_ms)))
     }
 
     pub(in crate::data) fn remove(&mut self, slot_start: u64) {
@@ -100,8 +107,8 @@ impl LeaseDates {
         let (slot, (dates, bytes)) =
             (self.slots.entry(slot_start).or_default(), &mut self.tombstones[0]);
         slot.ended = slot.ended.max(it.0);
-        *bytes += memory::REMOVAL_BYTES + key.0.len() + key.1.0.text_bytes();
-        dates.insert(key, it);
+        let size = memory::REMOVAL_BYTES + key.0.len() + key.1.0.text_bytes();
+        *bytes += dates.insert(key, it).map_or(size, |_| 0);
         let is_full =
             2 * dates.len() > limits::LEASE_TOMBSTONES_MAX || 4 * *bytes > self.allowance.bytes();
         let usual = self.forgets_at.unwrap_or(now + limits::TOMBSTONE_TTL / 2);
@@ -122,13 +129,6 @@ impl LeaseDates {
 
     pub(in crate::data) fn bytes(&self) -> usize {
         self.tombstones.iter().map(|(_, bytes)| bytes).sum()
-    }
-
-    /// Has the latest date of a slot announced, if it has one.
-    pub(in crate::data) fn announce(&mut self, slot_start: u64) {
-        if self.slots.contains_key(&slot_start) {
-            self.unannounced.insert(slot_start);
-        }
     }
 
     pub(in crate::data) fn announce_all(&mut self) {

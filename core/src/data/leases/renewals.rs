@@ -14,8 +14,7 @@ use super::writer::{Found, LeaseWriter};
 use crate::access::Caller;
 use crate::data::topology::Topology;
 use crate::leases::{
-    ClaimOrigin, adopt_credentials, claim_for, digest_of, first_timeout, redescribed, terms_of,
-    with_health,
+    adopt_credentials, claim_for, digest_of, first_timeout, redescribed, terms_of, with_health,
 };
 use crate::limits::ClientTimes;
 
@@ -48,12 +47,10 @@ impl<T: Topology> LeaseWriter<'_, T> {
             write.is_waiting() && lease.descriptions.asks_for_full(now, described.is_none());
         let registered = lease.descriptions.stored_in(claim.registered);
         leases.schedule(key);
-        if !was_healthy {
-            let healthy = Publisher { registered, ..with_health(claim, true) };
-            *claim = self.list(&key.0, healthy, Cause::HeartbeatResumed);
-        } else if registered != claim.registered {
-            *claim =
-                self.list(&key.0, Publisher { registered, ..(**claim).clone() }, Cause::Resync);
+        if !was_healthy || registered != claim.registered {
+            let healthy = if was_healthy { (**claim).clone() } else { with_health(claim, true) };
+            let cause = if was_healthy { Cause::Resync } else { Cause::HeartbeatResumed };
+            *claim = self.list(&key.0, Publisher { registered, ..healthy }, cause);
         } else if has_other_caller || timeout > ClientTimes::LEASE.grace {
             // A successor that lacks this heartbeat would wait only for the grace period.
             self.topology.mark_dirty(&key.0, Some(&claim.register_id));
@@ -98,8 +95,8 @@ impl<T: Topology> LeaseWriter<'_, T> {
     fn adopt_restored(&mut self, call: &LeaseCall, found: &Found) -> Arc<Publisher> {
         let (service, restored) = (&found.key.0, &*found.claim);
         let (date, sent_ms) = (self.date_of(found), restored.precedence.timestamp.cast_unsigned());
-        let origin = ClaimOrigin { date, sent_ms, previous: Some(restored) };
-        let mut claim = claim_for(&call.about(restored), &terms_of(restored), origin);
+        let (call, terms) = (call.about(restored), terms_of(restored));
+        let mut claim = claim_for(&call, &terms, Some(restored), date, sent_ms);
         let mut lease = Lease::of_claim(self.now.monotonic, restored);
         claim.registered = lease.descriptions.stored_in(claim.registered);
         lease.charged_bytes = Self::charge_for(service, &claim);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_cluster::admission::connections::{Admission, AdmissionError, SharedPermit};
 use rollcall_cluster::deadlines::TimeLeft;
@@ -20,14 +21,28 @@ use super::descriptions::Descriptions;
 use super::expiry::RenewalConditions;
 use crate::access::Caller;
 use crate::access::cut_offs::LeaseClientId;
-use crate::leases::{LeaseKey, first_timeout, has_login_of, is_importer, terms_of};
+use crate::leases::{LeaseKey, first_timeout, has_login_of, terms_of};
 use crate::limits;
 
 pub(in crate::data) type TableKey = (DataInfoId, LeaseKey);
 
-/// When an isolated node has read a write, in milliseconds of this core's monotonic clock. That may be before its start.
+/// The latest time at which a write can have been read, in milliseconds of this core's clock. That may be before its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct HeldAt(pub(super) i128);
+pub(super) struct WrittenAt(i128);
+
+impl WrittenAt {
+    pub(super) fn before(now: Instant, age: Duration) -> Self {
+        Self(
+            now.since(Instant::default()).as_millis().cast_signed() - age.as_millis().cast_signed(),
+        )
+    }
+
+    pub(super) fn age(self, now: Instant) -> Duration {
+        Duration::from_millis(
+            (Self::before(now, Duration::ZERO).0 - self.0).try_into().unwrap_or(0),
+        )
+    }
+}
 
 #[derive(Debug)]
 pub(in crate::data) struct Lease {
@@ -41,8 +56,9 @@ pub(in crate::data) struct Lease {
     pub(super) deadline: Instant,
     /// When this owner has last received a request for it.
     pub(super) renewed_at: Option<Instant>,
-    /// `None` unless an isolated node has held its latest write.
-    pub(super) held_at: Option<HeldAt>,
+    pub(super) written_at: WrittenAt,
+    /// An isolated node has held its latest write, so that has no date of its own.
+    pub(super) was_held: bool,
     pub(super) descriptions: Descriptions,
     /// The loss of a node has postponed the deadline since then.
     pub(super) is_extended: bool,
@@ -64,7 +80,8 @@ impl Lease {
             is_healthy,
             deadline: now + first_timeout(timers, is_healthy),
             renewed_at: None,
-            held_at: None,
+            written_at: WrittenAt::before(now, Duration::ZERO),
+            was_held: false,
             descriptions: Descriptions::default(),
             is_extended: false,
             scheduled_at: None,
@@ -75,28 +92,30 @@ impl Lease {
 
     /// The same for a lease of which only the claim is left.
     pub(super) fn of_claim(now: Instant, claim: &Publisher) -> Self {
-        let (terms, descriptions) = (terms_of(claim), Descriptions::of(claim));
-        Self {
-            descriptions,
-            ..Self::new(now, claim.register_id.clone(), terms.timers, terms.is_healthy)
-        }
+        let (id, terms) = (claim.register_id.clone(), terms_of(claim));
+        let lease = Self::new(now, id, terms.timers, terms.is_healthy);
+        Self { descriptions: Descriptions::of(claim), ..lease }
     }
 
     pub(in crate::data) fn of_replica(
         now: Instant,
         id: &RegisterId,
-        replicated: ReplicatedLease,
+        sent: ReplicatedLease,
     ) -> Self {
-        let ReplicatedLease { caller, timers, is_healthy, earlier, left } = replicated;
+        let ReplicatedLease { caller, timers, is_healthy, earlier, left, held_for } = sent;
         let (deadline, descriptions) = (left.deadline(now), Descriptions::after(earlier));
-        Self { caller, deadline, descriptions, ..Self::new(now, id.clone(), timers, is_healthy) }
+        let written_at = WrittenAt::before(now, held_for.unwrap_or_default());
+        let lease = Self::new(now, id.clone(), timers, is_healthy);
+        Self { caller, deadline, descriptions, written_at, was_held: held_for.is_some(), ..lease }
     }
 
     /// What a replica needs beside the claim.
     pub(in crate::data) fn export(&self, now: Instant) -> ReplicatedLease {
         let (caller, earlier) = (self.caller.clone(), self.descriptions.earlier.clone());
-        let left = TimeLeft::until(self.deadline, now);
-        ReplicatedLease { caller, timers: self.timers, is_healthy: self.is_healthy, earlier, left }
+        let Self { timers, is_healthy, deadline, was_held, written_at, .. } = *self;
+        let (left, held_for) =
+            (TimeLeft::until(deadline, now), was_held.then(|| written_at.age(now)));
+        ReplicatedLease { caller, timers, is_healthy, earlier, left, held_for }
     }
 
     pub(super) fn extend_to(&mut self, deadline: Instant) {
@@ -108,14 +127,15 @@ impl Lease {
 #[derive(Debug)]
 pub(in crate::data) struct LeaseTable {
     pub(super) leases: SeededMap<TableKey, Box<Lease>>,
-    deadlines: BTreeSet<(Instant, TableKey)>,
+    /// One entry for each lease that this shard serves.
+    pub(in crate::data) deadlines: BTreeSet<(Instant, TableKey)>,
     /// The leases of certificates that have a login. Their ids do not show the key that their client may use next.
     with_logins: BTreeMap<DataInfoId, BTreeSet<LeaseKey>>,
     pub(in crate::data) dates: LeaseDates,
     pub(in crate::data) conditions: RenewalConditions,
     pub(super) admission: Option<Arc<Admission>>,
     /// A cluster node charges its leases with all else that it stores.
-    pub(super) share: Option<BudgetShare>,
+    pub(in crate::data) share: Option<BudgetShare>,
     pub(in crate::data) bans: Bans,
 }
 
@@ -142,18 +162,9 @@ impl LeaseTable {
         self.leases.is_empty()
     }
 
-    pub(in crate::data) fn served_count(&self) -> usize {
-        self.deadlines.len()
-    }
-
     /// The memory of the leases, without their claims.
     pub(in crate::data) fn bytes(&self) -> usize {
         self.leases.len() * limits::LEASE_BYTES
-    }
-
-    /// What a single node has charged for its leases.
-    pub(in crate::data) fn charged_bytes(&self) -> usize {
-        self.share.as_ref().map_or(0, BudgetShare::used)
     }
 
     pub(in crate::data) fn get(&self, key: &TableKey) -> Option<&Lease> {
@@ -184,6 +195,8 @@ impl LeaseTable {
         claim: &Publisher,
         lease: &mut Lease,
     ) -> Result<(), AdmissionError> {
+        // One address sends the placeholders of all hosts.
+        let is_importer = |it: &Caller| it.is_operator || it.user() == placeholder::KEY;
         let is_import = placeholder::name_in(&lease.id).is_some()
             && lease.caller.as_ref().is_none_or(is_importer);
         if let Some(admission) = self.admission.as_ref().filter(|_| !is_import) {
@@ -197,6 +210,12 @@ impl LeaseTable {
     /// Serves a lease that another process has accepted. If its address is over its limit, it stays uncounted.
     pub(super) fn inherit(&mut self, key: &TableKey, claim: &Publisher, mut lease: Lease) {
         let _ = self.count_client(&key.0, claim, &mut lease);
+        self.serve(key, lease);
+    }
+
+    /// Adds a lease and times it. It keeps the entry of the one that it replaces, if that is early enough.
+    pub(super) fn serve(&mut self, key: &TableKey, mut lease: Lease) {
+        lease.scheduled_at = self.get_mut(key).and_then(|it| it.scheduled_at.take());
         self.insert(key.clone(), lease);
         self.schedule(key);
     }
@@ -207,9 +226,7 @@ impl LeaseTable {
         if lease.caller.as_ref().is_some_and(|it| it.principal.is_some() && it.login.is_some()) {
             self.with_logins.entry(key.0.clone()).or_default().insert(key.1.clone());
         }
-        if let Some(share) = self.share.as_mut().filter(|_| lease.charged_bytes > 0) {
-            share.replace(0, lease.charged_bytes);
-        }
+        self.share.iter_mut().for_each(|share| share.replace(0, lease.charged_bytes));
         self.leases.insert(key, Box::new(lease));
     }
 
@@ -221,9 +238,7 @@ impl LeaseTable {
         if self.with_logins.get_mut(&key.0).is_some_and(|it| it.remove(&key.1) && it.is_empty()) {
             self.with_logins.remove(&key.0);
         }
-        if let Some(share) = self.share.as_mut().filter(|_| lease.charged_bytes > 0) {
-            share.replace(lease.charged_bytes, 0);
-        }
+        self.share.iter_mut().for_each(|share| share.replace(lease.charged_bytes, 0));
         if self.leases.capacity() / 8 > self.leases.len().max(1_024) {
             self.leases.shrink_to(2 * self.leases.len());
         }
@@ -251,16 +266,13 @@ impl LeaseTable {
     }
 
     pub(in crate::data) fn next_timeout(&self) -> Option<Instant> {
-        earliest([self.next_due_at(), self.dates.next_timeout()])
-    }
-
-    fn next_due_at(&self) -> Option<Instant> {
-        self.deadlines.first().map(|&(at, _)| self.conditions.due_at(at))
+        let due_at = self.deadlines.first().map(|&(at, _)| self.conditions.due_at(at));
+        earliest([due_at, self.dates.next_timeout()])
     }
 
     /// Takes a lease whose entry is due. It must be scheduled again, or removed.
     pub(super) fn pop_due(&mut self, now: Instant) -> Option<TableKey> {
-        self.next_due_at().filter(|&at| at <= now)?;
+        self.deadlines.first().filter(|&&(at, _)| self.conditions.due_at(at) <= now)?;
         let (_, key) = self.deadlines.pop_first()?;
         self.leases.get_mut(&key)?.scheduled_at = None;
         Some(key)
@@ -289,10 +301,8 @@ impl LeaseTable {
                 return Err(format!("the lease {id} of {service} has no timer of its own"));
             }
         }
-        match self.deadlines.iter().find(|(_, key)| !served.contains(key)) {
-            Some((_, key)) => Err(format!("{key:?} has a timer, but is not served")),
-            None => Ok(()),
-        }
+        let unserved = self.deadlines.iter().find(|(_, key)| !served.contains(key));
+        unserved.map_or(Ok(()), |(_, key)| Err(format!("{key:?} has a timer, but is not served")))
     }
 }
 

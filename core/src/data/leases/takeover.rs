@@ -63,7 +63,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
                 self.unlist(&found, Cause::Resync);
                 continue;
             }
-            self.resume(&found, succession);
+            self.resume(&found, succession, date.max(unseen.date) <= dates.latest);
             if date < unseen.date {
                 self.list(service, found.claim.restamped(unseen.date.0), Cause::Resync);
             }
@@ -72,23 +72,21 @@ impl<T: Topology> LeaseWriter<'_, T> {
         if latest > dates.latest {
             self.record_date(slot_start, latest);
         }
-        if succession == Succession::Recovery {
-            self.state.leases.dates.on_recovered(slot_start);
-        }
-        self.state.leases.dates.announce(slot_start);
+        self.state.leases.dates.on_serving(slot_start, succession == Succession::Recovery);
     }
 
-    /// Starts the timer of an inherited claim.
-    fn resume(&mut self, Found { key, claim }: &Found, succession: Succession) {
+    /// Starts the timer of an inherited claim. If it `is_seen`, this copy had its latest write.
+    fn resume(&mut self, Found { key, claim }: &Found, succession: Succession, is_seen: bool) {
         let (now, id) = (self.now.monotonic, &claim.register_id);
         let known = self.state.leases.get(key).filter(|lease| lease.id == *id);
         let mut lease = match known.filter(|_| succession != Succession::Recovery) {
             Some(known) => Lease::of_replica(now, id, known.export(now)),
-            None => Lease {
-                caller: known.and_then(|it| it.caller.clone()),
-                ..Lease::of_claim(now, claim)
-            },
+            None => Lease::of_claim(now, claim),
         };
+        lease.caller = known.and_then(|it| it.caller.clone());
+        if let Some(known) = known.filter(|_| is_seen) {
+            (lease.written_at, lease.was_held) = (known.written_at, known.was_held);
+        }
         let has_grace = succession != Succession::Handover && lease.is_healthy;
         let least =
             if has_grace { ClientTimes::LEASE.grace } else { limits::GRACE_AFTER_TAKEOVER_MIN };

@@ -88,7 +88,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
         // No request outlasts the restart of a single node.
         if T::IS_CLUSTER {
             self.state.journal.raise_lease_date(self.now.wall_ms, slot_start, date);
-            self.state.leases.dates.announce(slot_start);
+            self.state.leases.dates.unannounced.insert(slot_start);
         }
     }
 

@@ -30,7 +30,7 @@ impl Data {
 
     /// The number of those.
     pub fn served_lease_count(&self) -> u64 {
-        self.state.leases.served_count() as u64
+        self.state.leases.deadlines.len() as u64
     }
 
     /// The same for one service.

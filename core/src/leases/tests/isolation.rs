@@ -57,7 +57,7 @@ fn an_isolated_node_shows_its_write_and_all_nodes_do_after_the_healing() {
 }
 
 #[test]
-fn at_the_healing_the_write_of_the_majority_wins() {
+fn at_the_healing_a_later_write_of_the_majority_wins() {
     let cases = [
         (put("two", 600), delete(), &[][..]),
         (put("two", 600), put("three", 600), &["three"]),
@@ -75,6 +75,43 @@ fn at_the_healing_the_write_of_the_majority_wins() {
 
             assert_all_show(&mut cluster, expected);
         }
+    }
+}
+
+#[test]
+fn at_the_healing_a_held_write_replaces_an_earlier_one_of_the_majority() {
+    let cases = [
+        (delete(), put("two", 600), &["two"][..]),
+        (put("three", 600), put("two", 600), &["two"]),
+        (put("three", 600), delete(), &[]),
+    ];
+    for (of_majority, held, expected) in cases {
+        let mut cluster = with_cut_off(&[D]);
+        remove(&mut cluster, D);
+        cluster.must_send(B, of_majority);
+        cluster.wait(100);
+        write_at(&mut cluster, D, held);
+        cluster.wait(10_000);
+
+        cluster.heal(D);
+
+        assert_all_show(&mut cluster, expected);
+    }
+}
+
+#[test]
+fn no_delay_on_a_link_makes_a_held_write_later_than_a_deregistration() {
+    for link in [(D, A), (A, D)] {
+        let mut cluster = with_cut_off(&[D]);
+        cluster.must_send(D, put("two", 600));
+        cluster.must_send(B, delete());
+        cluster.delayed.insert(link);
+        cluster.heal(D);
+        cluster.wait(20_000);
+
+        cluster.release();
+
+        assert_all_show(&mut cluster, &[]);
     }
 }
 
@@ -116,6 +153,48 @@ fn among_isolated_nodes_the_later_write_wins_and_in_doubt_a_deregistration() {
 
             assert_all_show(&mut cluster, expected);
         }
+    }
+}
+
+#[test]
+fn the_order_of_held_writes_outlasts_a_failover() {
+    for earlier in [delete(), put("old", 600)] {
+        for is_healed_before in [false, true] {
+            let mut cluster = with_cut_off(&[C, D]);
+            write_at(&mut cluster, C, earlier.clone());
+            cluster.wait(3_000);
+            write_at(&mut cluster, D, put("new", 600));
+            cluster.heal(D);
+            if is_healed_before {
+                cluster.heal(C);
+            } else {
+                cluster.lose(&[C], &[A, B]);
+            }
+            cluster.wait(3_000);
+
+            cluster.lose(&[A], &[B]);
+            cluster.wait(3_000);
+            cluster.heal(C);
+
+            cluster.wait(3_000);
+            assert_eq!(cluster.listed_at(B), ["new"]);
+        }
+    }
+}
+
+#[test]
+fn the_age_of_a_held_write_includes_the_stalls_of_its_node() {
+    for (later, expected) in [(delete(), &[][..]), (put("new", 600), &["new"])] {
+        let mut cluster = with_cut_off(&[C, D]);
+        write_at(&mut cluster, D, later);
+        cluster.wait(3_000);
+        // By the clock of `C`, which has stopped for 10 s, this is the younger write.
+        write_at(&mut cluster, C, put("old", 600));
+        cluster.node(C).engine.on_stall(std::time::Duration::from_secs(10));
+
+        [D, C].into_iter().for_each(|node| cluster.heal(node));
+
+        assert_all_show(&mut cluster, expected);
     }
 }
 

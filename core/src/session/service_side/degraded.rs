@@ -19,9 +19,10 @@ mod slots;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_cluster::exchange::{OwnerLimit, ToData, Token};
-use rollcall_cluster::lease::{LeaseAction, LeaseCall, LeaseOutcome, SentCall};
+use rollcall_cluster::lease::{LeaseAction, LeaseOutcome, LeaseResponse, SentCall};
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::model::publisher::{Publisher, Publishers};
@@ -177,16 +178,20 @@ impl DegradedMode {
         ControlFlow::Continue(outcome)
     }
 
-    /// The owner has decided on a held write. Its list has the result from this version on.
-    pub(super) fn on_lease_applied(
+    /// Takes an owner's response. Returns the held write that it concerns, if that must be sent again.
+    pub(super) fn on_decided(
         &mut self,
+        now: Instant,
         token: Token,
-        call: &LeaseCall,
-        version: DatumVersion,
-    ) {
-        if self.services.contains_key(&call.service) {
-            self.schedule(&call.service).leases.on_applied(token, call, version);
-        }
+        response: &LeaseResponse,
+    ) -> Option<(Token, SentCall)> {
+        let service = &response.held.as_ref()?.call.service;
+        self.services.get(service)?;
+        self.schedule(service).leases.on_decided(now, token, response)
+    }
+
+    pub(super) fn on_stall(&mut self, length: Duration) {
+        self.services.values_mut().for_each(|it| it.leases.on_stall(length));
     }
 
     /// The writes of leases that this node has answered alone.

@@ -24,6 +24,9 @@ use crate::leases::{KnownDate, LeaseAttempt, LeaseResult};
 use crate::limits;
 use crate::session::core_message::{BarrierResult, CoreMessage, ToHome, ToSocket};
 
+/// The timeouts of writes and of heartbeats.
+const TIMEOUTS: [Duration; 2] = [limits::REGISTRATION_RESPONSE_TIMEOUT, limits::LEASE_LAG_MIN];
+
 /// The calls in progress on the services whose home is this core. Each core that reads them has at most `LEASE_CALLS_MAX`.
 #[derive(Debug, Default)]
 pub(super) struct LeaseCalls {
@@ -71,14 +74,7 @@ impl ServiceHandler<'_> {
     /// Gives the calls that have arrived their tickets, and passes them on.
     pub(in crate::session) fn serve_lease_calls(&mut self, shard: &Data) {
         for (core, number, attempt) in std::mem::take(&mut self.side.leases.arrived) {
-            let LeaseAttempt { call, read_ms, ticket } = attempt;
-            let ticket = ticket.unwrap_or_else(|| self.ticket(&call.service, read_ms, shard));
-            let until = match call.action.is_heartbeat() {
-                true => self.now.monotonic + limits::LEASE_LAG_MIN,
-                false => self.now.monotonic + limits::REGISTRATION_RESPONSE_TIMEOUT,
-            };
-            let pending = PendingCall { core, number, call, ticket, until, held_as: None };
-            self.start_lease_call(pending, read_ms, shard);
+            self.start_lease_call(core, number, attempt, shard);
         }
     }
 
@@ -91,14 +87,18 @@ impl ServiceHandler<'_> {
         ticket(shard.lease_date(start)).max(ticket(received))
     }
 
-    fn start_lease_call(&mut self, mut pending: PendingCall, read_ms: u64, shard: &Data) {
-        let (call, ticket) = (Arc::clone(&pending.call), pending.ticket);
+    fn start_lease_call(&mut self, core: CoreId, number: u32, attempt: LeaseAttempt, shard: &Data) {
+        let LeaseAttempt { call, read_ms, ticket } = attempt;
+        let ticket = ticket.unwrap_or_else(|| self.ticket(&call.service, read_ms, shard));
         let is_heartbeat = call.action.is_heartbeat();
+        let until = self.now.monotonic + TIMEOUTS[usize::from(is_heartbeat)];
+        let mut pending =
+            PendingCall { core, number, call: call.clone(), ticket, until, held_as: None };
         if call.action != LeaseAction::End
             && !self.context.is_allowed(RegistrationSide::Publisher, call.caller.peer.ip(), "")
         {
             // A blocked client gets no error, which would only make it try again.
-            let outcome = if is_heartbeat { LeaseOutcome::Stale } else { LeaseOutcome::Added };
+            let outcome = if is_heartbeat { LeaseOutcome::STALE } else { LeaseOutcome::Added };
             return self.answer_lease(&pending, LeaseResult::Decided(outcome, ticket));
         }
         self.side.leases.last_token += 1;
@@ -139,15 +139,17 @@ impl ServiceHandler<'_> {
     }
 
     pub(super) fn on_lease_done(&mut self, token: Token, response: LeaseResponse) {
+        let now = self.now;
+        if let Some((token, sent)) = self.side.degraded.on_decided(now.monotonic, token, &response)
+        {
+            return self.send_to_owner(ToData::Lease { token, sent });
+        }
         let LeaseResponse { outcome, date, version, held } = response;
-        let (now, leases) = (self.now, &mut self.side.leases);
-        let is_held = held.is_some();
-        if let Some(write) = held {
-            self.side.degraded.on_lease_applied(token, &write.call, version);
-            // The next renewal repairs the loss of any other.
-            if write.call.action == LeaseAction::End {
-                leases.outbox.keep(now.monotonic, write);
-            }
+        let (leases, is_held) = (&mut self.side.leases, held.is_some());
+        let is_stale = matches!(outcome, LeaseOutcome::Stale(_));
+        // The next renewal repairs the loss of any other.
+        if let Some(write) = held.filter(|it| it.call.action == LeaseAction::End && !is_stale) {
+            leases.outbox.keep(now.monotonic, write);
         }
         let Some(pending) = leases.take(token) else {
             let is_late = !is_held && (1..=leases.timed_out).contains(&token.0);
@@ -157,14 +159,11 @@ impl ServiceHandler<'_> {
         let (call, service) = (&pending.call, &pending.call.service);
         let is_write = match outcome {
             LeaseOutcome::Added | LeaseOutcome::Changed | LeaseOutcome::Unchanged => true,
-            _ => call.action == LeaseAction::End && outcome != LeaseOutcome::Stale,
+            _ => call.action == LeaseAction::End && !is_stale,
         };
         if self.side.cluster.is_some() {
-            leases
-                .dates
-                .entry(self.context.identity.slot(service))
-                .or_default()
-                .raise(now.wall_ms, date);
+            let slot = self.context.identity.slot(service);
+            leases.dates.entry(slot).or_default().raise(now.wall_ms, date);
             // New timers must not be applied to an earlier value.
             if is_write && !is_held && !matches!(call.action, LeaseAction::Retime(_)) {
                 let standing = Standing::Confirmed { date, version, age: Duration::ZERO };
@@ -239,7 +238,7 @@ impl ServiceHandler<'_> {
             Some(calls.first_entry().filter(|first| first.get().until <= now)?.remove_entry())
         }) {
             self.side.leases.timed_out = self.side.leases.timed_out.max(token.0);
-            self.answer_lease(&pending, LeaseResult::Unanswered);
+            self.answer_lease(&pending, LeaseResult::Decided(LeaseOutcome::STALE, pending.ticket));
         }
     }
 

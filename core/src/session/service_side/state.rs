@@ -1,5 +1,7 @@
 //! The state of the service side, which it lends to a [`ServiceHandler`] for each event.
 
+use std::time::Duration;
+
 use rollcall_cluster::lagging_peer::LaggingPeer;
 use rollcall_cluster::peer_message::RetainedPuts;
 use rollcall_cluster::stats::Stats;
@@ -123,6 +125,10 @@ impl ServiceSide {
 
     pub(in crate::session) fn set_incarnation(&mut self, incarnation: u64) {
         self.registrations.set_incarnation(incarnation);
+    }
+
+    pub(in crate::session) fn on_stall(&mut self, length: Duration) {
+        self.degraded.on_stall(length);
     }
 
     pub(in crate::session) fn set_obstacle(&mut self, now: Instant, is_ongoing: bool) {

@@ -10,16 +10,14 @@ use std::time::Duration;
 
 use rollcall_cluster::exchange::{ToData, Token};
 use rollcall_cluster::lease::{
-    LeaseAction, LeaseCall, LeaseDate, LeaseOutcome, LeaseTerms, SentCall, Standing,
+    LeaseAction, LeaseCall, LeaseDate, LeaseOutcome, LeaseResponse, LeaseTerms, SentCall, Standing,
 };
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::RegisterId;
 use rollcall_protocol::model::publisher::{Holder, Publisher, Publishers};
 use rollcall_protocol::model::version::DatumVersion;
 
-use crate::leases::{
-    ClaimOrigin, LeaseKey, claim_for, find_claim, first_timeout, terms_of, with_health,
-};
+use crate::leases::{LeaseKey, claim_for, find_claim, first_timeout, terms_of, with_health};
 
 /// The token of a forwarded heartbeat or an expiry, for which no client waits.
 pub(in crate::session) const UNAWAITED: Token = Token(0);
@@ -48,6 +46,10 @@ struct LocalLease {
     change: Change,
     /// Its terms, and when its client was last heard here.
     timer: Option<(LeaseTerms, Instant)>,
+    /// When it was written here, and the length of the later stalls, in which the clock stops.
+    written: (Instant, Duration),
+    /// How long that write may have waited to be read. Its client may have gone on at another node.
+    waited: Duration,
 }
 
 /// How a lease differs from the owner's list.
@@ -60,7 +62,6 @@ enum Change {
     Held {
         token: Token,
         ticket: LeaseDate,
-        at: Instant,
         has_replaced: bool,
     },
     /// By a write that the owner's list has from this version on.
@@ -114,10 +115,9 @@ impl LocalLeases {
             (LeaseAction::Heartbeat(_), Some(claim)) => {
                 return Break(self.renew(now, local, claim));
             }
-            (LeaseAction::Heartbeat(None), None) if is_whole => {
-                return Break(LeaseOutcome::Unknown);
+            (LeaseAction::Heartbeat(None), None) => {
+                return Break(if is_whole { LeaseOutcome::Unknown } else { LeaseOutcome::STALE });
             }
-            (LeaseAction::Heartbeat(None), None) => return Break(LeaseOutcome::Stale),
             (LeaseAction::Put(new), Some(it)) if it.boxes == new.boxes && !is_retry => {
                 LeaseOutcome::Unchanged
             }
@@ -133,14 +133,13 @@ impl LocalLeases {
             }
             _ => Arc::clone(call),
         };
-        // The client may have deregistered at another node while this one was stalled.
-        let waited_ms = call.action.terms().map_or(0, |_| now.wall_ms.saturating_sub(read_ms));
-        let at = now.monotonic - Duration::from_millis(waited_ms);
-        let held =
-            Change::Held { token, ticket, at, has_replaced: outcome == LeaseOutcome::Changed };
-        let mut lease = LocalLease::new(now, &call, found.as_deref(), held);
-        (lease.ticket, lease.timer) =
-            (ticket, call.action.terms().map(|it| (it.clone(), now.monotonic)));
+        let held = Change::Held { token, ticket, has_replaced: outcome == LeaseOutcome::Changed };
+        let lease = LocalLease {
+            ticket,
+            timer: call.action.terms().map(|it| (it.clone(), now.monotonic)),
+            waited: Duration::from_millis(now.wall_ms.saturating_sub(read_ms)),
+            ..LocalLease::new(now, &call, found.as_deref(), held)
+        };
         self.waiting.push((token, key.clone(), self.leases.insert(key, lease)));
         Continue(outcome)
     }
@@ -170,13 +169,27 @@ impl LocalLeases {
         }
     }
 
-    /// The owner has decided on a held write.
-    pub(super) fn on_applied(&mut self, token: Token, call: &LeaseCall, version: DatumVersion) {
-        if let Some(lease) = self.leases.get_mut(&LeaseKey::of(&call.id))
-            && matches!(lease.change, Change::Held { token: held, .. } if held == token)
-        {
-            lease.change = Change::AppliedIn(version);
+    /// The owner has decided on a held write. Returns that with a new ticket if the state that made it stale is the older one.
+    pub(super) fn on_decided(
+        &mut self,
+        now: Instant,
+        token: Token,
+        response: &LeaseResponse,
+    ) -> Option<(Token, SentCall)> {
+        let lease = self.leases.get_mut(&LeaseKey::of(&response.held.as_ref()?.call.id))?;
+        let own_age = now.since(lease.written.0) + lease.written.1 + lease.waited;
+        let is_younger = matches!(lease.call.action, LeaseAction::Put(_) | LeaseAction::End)
+            && matches!(response.outcome, LeaseOutcome::Stale(age) if own_age < age);
+        lease.held(now).filter(|(held, _)| *held == token)?;
+        match &mut lease.change {
+            Change::Held { ticket, .. } if is_younger => *ticket = response.date,
+            change => *change = Change::AppliedIn(response.version),
         }
+        lease.held(now)
+    }
+
+    pub(super) fn on_stall(&mut self, length: Duration) {
+        self.leases.values_mut().for_each(|lease| lease.written.1 += length);
     }
 
     /// The writes that the owner has yet to get.
@@ -206,7 +219,8 @@ impl LocalLeases {
             if silence >= terms.timers.removed_after {
                 // The owner must learn of it, or it would list the lease again.
                 let (token, ticket) = (UNAWAITED, lease.ticket);
-                lease.change = Change::Held { token, ticket, at, has_replaced: false };
+                lease.change = Change::Held { token, ticket, has_replaced: false };
+                lease.written.0 = at;
                 lease.call = lease.call.with_action(LeaseAction::Expire);
                 (lease.claim, lease.timer, has_changed) = (None, None, true);
             } else if silence >= first_timeout(terms.timers, terms.is_healthy) {
@@ -269,9 +283,10 @@ impl LocalLeases {
 
 impl LocalLease {
     fn new(now: Now, call: &Arc<LeaseCall>, previous: Option<&Publisher>, change: Change) -> Self {
-        let origin = ClaimOrigin { date: LeaseDate::LOWEST, sent_ms: now.wall_ms, previous };
-        let claim = call.action.terms().map(|terms| Arc::new(claim_for(call, terms, origin)));
-        Self { call: Arc::clone(call), ticket: LeaseDate::LOWEST, claim, change, timer: None }
+        let (call, ticket, waited) = (Arc::clone(call), LeaseDate::LOWEST, Duration::ZERO);
+        let claim_with = |terms| Arc::new(claim_for(&call, terms, previous, ticket, now.wall_ms));
+        let claim = call.action.terms().map(claim_with);
+        Self { call, ticket, claim, change, timer: None, written: (now.monotonic, waited), waited }
     }
 
     fn is_held(&self) -> bool {
@@ -279,11 +294,14 @@ impl LocalLease {
     }
 
     fn held(&self, now: Instant) -> Option<(Token, SentCall)> {
-        let Change::Held { token, ticket, at, .. } = self.change else {
+        let (Change::Held { token, ticket, .. }, (at, stalled)) = (self.change, self.written)
+        else {
             return None;
         };
         let age = now.since(self.timer.as_ref().map_or(at, |&(_, renewed_at)| renewed_at));
-        let standing = Standing::Held { ticket, age, held_for: now.since(at) };
+        let waited = self.waited * u32::from(self.call.action != LeaseAction::End);
+        let held_for = now.since(at) + stalled + waited;
+        let standing = Standing::Held { ticket, age, held_for };
         Some((token, SentCall { call: Arc::clone(&self.call), standing }))
     }
 
