@@ -146,9 +146,8 @@ impl ServiceHandler<'_> {
         }
         let LeaseResponse { outcome, date, version, held } = response;
         let (leases, is_held) = (&mut self.side.leases, held.is_some());
-        let is_stale = matches!(outcome, LeaseOutcome::Stale(_));
         // The next renewal repairs the loss of any other.
-        if let Some(write) = held.filter(|it| it.call.action == LeaseAction::End && !is_stale) {
+        if let Some(write) = held.filter(|it| it.call.action == LeaseAction::End) {
             leases.outbox.keep(now.monotonic, write);
         }
         let Some(pending) = leases.take(token) else {
@@ -159,7 +158,7 @@ impl ServiceHandler<'_> {
         let (call, service) = (&pending.call, &pending.call.service);
         let is_write = match outcome {
             LeaseOutcome::Added | LeaseOutcome::Changed | LeaseOutcome::Unchanged => true,
-            _ => call.action == LeaseAction::End && !is_stale,
+            _ => call.action == LeaseAction::End && !matches!(outcome, LeaseOutcome::Stale(_)),
         };
         if self.side.cluster.is_some() {
             let slot = self.context.identity.slot(service);

@@ -143,15 +143,18 @@ impl FrameReader<'_> {
                 position: Position(self.input.number()?),
             },
             kind::RESYNC => PeerPayload::Resync(self.resync()?),
-            kind::RECOVERY_RESPONSE => PeerPayload::RecoveryResponse(
-                self.list(Self::visible_list)?,
-                CopyProgress {
-                    version: DatumVersion::new(self.input.number()?),
-                    lease_date: LeaseDate(self.input.number()?),
-                    lease_date_age_ms: self.input.number()?,
-                },
-            ),
+            kind::RECOVERY_RESPONSE => {
+                PeerPayload::RecoveryResponse(self.list(Self::visible_list)?, self.progress()?)
+            }
             _ => return None,
+        })
+    }
+
+    fn progress(&mut self) -> Option<CopyProgress> {
+        Some(CopyProgress {
+            version: DatumVersion::new(self.input.number()?),
+            lease_date: LeaseDate(self.input.number()?),
+            lease_date_age_ms: self.input.number()?,
         })
     }
 

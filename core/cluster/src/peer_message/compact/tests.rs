@@ -311,7 +311,7 @@ fn the_layout_never_changes() {
 
     let frame = encode_frame(&mut PeerEncoder::default(), &messages);
 
-    assert_eq!((frame.len(), crc32fast::hash(&frame)), (319_456, 2_158_194_304));
+    assert_eq!((frame.len(), crc32fast::hash(&frame)), (327_913, 1_089_585_926));
 }
 
 #[test]

@@ -75,11 +75,13 @@ fn a_new_leader_removes_nobody_for_a_silence_that_ends_right_after_its_election(
 }
 
 #[test]
-fn grace_periods_wait_for_the_clients_of_a_node_that_rejoins_with_broken_links() {
+fn grace_periods_wait_for_the_clients_of_a_node_that_is_removed_or_rejoins_with_broken_links() {
     let mut cluster = TestCluster::of_three();
     let is_waiting = |it: &TestCluster| it.nodes[1].machine.cluster_load().delays_registrations;
     cluster.broken.extend([(0, 2), (1, 2)]);
     cluster.run(9_000);
+    assert!(!cluster.is_member(2) && is_waiting(&cluster));
+    cluster.run(2_500);
     assert!(!cluster.is_member(2) && !is_waiting(&cluster));
 
     // The obstacle ends with the node's next removal, and grace periods then wait for the clients' retries.

@@ -11,6 +11,7 @@ use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::nacos::Instance;
 
+use super::checks::RECOVERY_TIME;
 use super::frontend::{FrontendInput, Request};
 use super::lists::InstanceList;
 use super::provider::Intent;
@@ -59,11 +60,12 @@ fn ttl_of(seconds: u64, is_long: bool) -> Duration {
 }
 
 impl SimWorld {
-    /// A lease that may be lost returns only with its renewal, which must not outlast the run.
+    /// A lease that may be lost returns only with its renewal, which must come before the lists are checked.
     pub(super) fn renew_within_excuse(&mut self, app: usize) {
         if let Sdk::V1(ttl) = SDKS[app] {
+            let interval = (ttl_of(ttl, false) / 3).min(RECOVERY_TIME / 2);
             let due_at = &mut self.fleet.apps[app].http.threads[WRITER].due_at;
-            *due_at = (*due_at).min(self.now.monotonic + ttl_of(ttl, false) / 3);
+            *due_at = (*due_at).min(self.now.monotonic + interval);
         }
     }
 
