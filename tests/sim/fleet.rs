@@ -404,3 +404,15 @@ fn versions_keep_rising_if_only_a_damaged_copy_returns_in_time() {
     let ran = crate::world::run_power_losses(2_830_000_710, None);
     ran.unwrap_or_else(|what| panic!("{what}"));
 }
+
+#[test]
+fn an_interrupted_write_replaces_no_later_one() {
+    let ran = crate::world::run_lease_faults(2_870_002_069, None);
+    ran.unwrap_or_else(|what| panic!("{what}"));
+}
+
+#[test]
+fn heartbeats_that_wait_for_a_takeover_postpone_no_grace_period() {
+    let ran = crate::world::run_power_losses(2_870_001_154, None);
+    ran.unwrap_or_else(|what| panic!("{what}"));
+}

@@ -51,7 +51,7 @@ impl Data {
     }
 
     pub(crate) fn set_keys(&mut self, keys: Guard) {
-        self.state.leases.bans.set_keys(keys);
+        self.state.leases.bans.keys = keys;
     }
 
     pub(crate) fn renewal_conditions(&mut self) -> &mut expiry::RenewalConditions {

@@ -25,9 +25,10 @@ type Holding<'a> = (&'a DataInfoId, &'a Publisher, Option<&'a Caller>);
 
 #[derive(Default)]
 pub(in crate::data) struct Bans {
+    /// The current keys. A frozen shard gets them too, although it gets no change.
     pub(super) keys: Guard,
-    /// The recent changes, each up to the current keys. A session can have a key before this shard, so a denial alone ends no lease.
-    pub(super) changes: VecDeque<(Instant, KeyChange)>,
+    /// The keys before each recent change. A session can have a key before this shard, so a denial alone ends no lease.
+    pub(super) changes: VecDeque<(Instant, Guard)>,
     /// Each covers the registrations up to its time. A later one may have a new certificate with the same name.
     certificates: VecDeque<(u64, IsRevoked)>,
     /// The clients that are blacklisted or disabled.
@@ -35,12 +36,6 @@ pub(in crate::data) struct Bans {
 }
 
 impl Bans {
-    /// Takes the current keys. A frozen shard gets them too, although it gets no change.
-    pub(super) fn set_keys(&mut self, keys: Guard) {
-        self.changes.iter_mut().for_each(|(_, change)| change.after = keys.clone());
-        self.keys = keys;
-    }
-
     pub(super) fn add_certificates(&mut self, now_ms: u64, is_revoked: IsRevoked) {
         self.certificates.push_front((now_ms, is_revoked));
         self.certificates.truncate(limits::LEASE_BANS_MAX);
@@ -48,8 +43,9 @@ impl Bans {
 
     /// Why a lease may not exist.
     pub(super) fn cause(&self, (service, claim, caller): Holding<'_>) -> Option<Cause> {
-        let has_lost_key =
-            self.changes.iter().any(|(_, it)| it.ends_lease(caller, &claim.register_id, service));
+        let since = |before: &Guard| KeyChange { before: before.clone(), after: self.keys.clone() };
+        let mut changes = self.changes.iter().map(|(_, before)| since(before));
+        let has_lost_key = changes.any(|it| it.ends_lease(caller, &claim.register_id, service));
         let certificate =
             caller.and_then(|it| it.principal.as_ref().filter(|it| it.is_certificate()));
         let sent_ms = claim.precedence.timestamp.cast_unsigned();
@@ -70,13 +66,11 @@ impl<T: Topology> LeaseWriter<'_, T> {
     }
 
     pub(in crate::data) fn revoke_keys(&mut self, change: KeyChange) {
-        let Bans { keys, changes, .. } = &mut self.state.leases.bans;
-        // The keys may have changed again while this was queued.
-        let change = KeyChange { after: keys.clone(), ..change };
+        let changes = &mut self.state.leases.bans.changes;
         if changes.len() == limits::LEASE_BANS_MAX {
             changes.remove(1);
         }
-        changes.push_back((self.now.monotonic + limits::REVOCATION_REPEATED_FOR, change));
+        changes.push_back((self.now.monotonic + limits::REVOCATION_REPEATED_FOR, change.before));
         self.end_all(Bans::cause);
     }
 

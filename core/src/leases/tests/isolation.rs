@@ -221,6 +221,17 @@ fn a_held_write_replaces_only_what_the_lost_copies_had_written_before_it() {
 }
 
 #[test]
+fn a_write_that_has_waited_for_the_owner_replaces_no_later_held_one() {
+    let mut cluster = with_cut_off(&[D]);
+    cluster.must_send(D, put("new", 600));
+
+    cluster.node(D).table.on_stall(std::time::Duration::from_secs(3));
+
+    assert_eq!(cluster.send(D, put("old", 600)), UNAVAILABLE);
+    assert_eq!(cluster.pushed(D), ["new"]);
+}
+
+#[test]
 fn the_last_write_at_an_isolated_node_wins() {
     let mut cluster = with_cut_off(&[D]);
     for request in [delete(), put("two", 600), register(EAST), register(WEST)] {

@@ -236,7 +236,11 @@ impl ServiceHandler<'_> {
         while let Some((token, pending)) = self.side.leases.pending.iter_mut().find_map(|calls| {
             Some(calls.first_entry().filter(|first| first.get().until <= now)?.remove_entry())
         }) {
-            self.side.leases.timed_out = self.side.leases.timed_out.max(token.0);
+            let slot = self.context.identity.slot(&pending.call.service);
+            // A wait for a takeover is no sign of overload.
+            if self.side.cluster.as_ref().is_none_or(|it| it.table.row(slot).is_complete) {
+                self.side.leases.timed_out = self.side.leases.timed_out.max(token.0);
+            }
             self.answer_lease(&pending, LeaseResult::Decided(LeaseOutcome::STALE, pending.ticket));
         }
     }

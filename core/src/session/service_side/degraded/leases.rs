@@ -16,6 +16,7 @@ use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::RegisterId;
 use rollcall_protocol::model::publisher::{Holder, Publisher, Publishers};
 use rollcall_protocol::model::version::DatumVersion;
+use rollcall_protocol::refusal::RefusalKind;
 
 use crate::leases::{LeaseKey, claim_for, find_claim, first_timeout, terms_of, with_health};
 
@@ -133,13 +134,15 @@ impl LocalLeases {
             }
             _ => Arc::clone(call),
         };
+        let waited = Duration::from_millis(now.wall_ms.saturating_sub(read_ms));
+        if self.leases.get(&key).is_some_and(|it| it.is_held() && it.age(now.monotonic) < waited) {
+            let reason = "a later change has overtaken this one; retry";
+            return Break(LeaseOutcome::refused(RefusalKind::Unavailable, reason));
+        }
         let held = Change::Held { token, ticket, has_replaced: outcome == LeaseOutcome::Changed };
-        let lease = LocalLease {
-            ticket,
-            timer: call.action.terms().map(|it| (it.clone(), now.monotonic)),
-            waited: Duration::from_millis(now.wall_ms.saturating_sub(read_ms)),
-            ..LocalLease::new(now, &call, found.as_deref(), held)
-        };
+        let timer = call.action.terms().map(|it| (it.clone(), now.monotonic));
+        let lease = LocalLease::new(now, &call, found.as_deref(), held);
+        let lease = LocalLease { ticket, waited, timer, ..lease };
         self.waiting.push((token, key.clone(), self.leases.insert(key, lease)));
         Continue(outcome)
     }
@@ -177,9 +180,8 @@ impl LocalLeases {
         response: &LeaseResponse,
     ) -> Option<(Token, SentCall)> {
         let lease = self.leases.get_mut(&LeaseKey::of(&response.held.as_ref()?.call.id))?;
-        let own_age = now.since(lease.written.0) + lease.written.1 + lease.waited;
         let is_younger = matches!(lease.call.action, LeaseAction::Put(_) | LeaseAction::End)
-            && matches!(response.outcome, LeaseOutcome::Stale(age) if own_age < age);
+            && matches!(response.outcome, LeaseOutcome::Stale(age) if lease.age(now) < age);
         lease.held(now).filter(|(held, _)| *held == token)?;
         match &mut lease.change {
             Change::Held { ticket, .. } if is_younger => *ticket = response.date,
@@ -287,6 +289,11 @@ impl LocalLease {
         let claim_with = |terms| Arc::new(claim_for(&call, terms, previous, ticket, now.wall_ms));
         let claim = call.action.terms().map(claim_with);
         Self { call, ticket, claim, change, timer: None, written: (now.monotonic, waited), waited }
+    }
+
+    /// The longest that its write can have been at this node.
+    fn age(&self, now: Instant) -> Duration {
+        now.since(self.written.0) + self.written.1 + self.waited
     }
 
     fn is_held(&self) -> bool {
