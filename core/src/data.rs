@@ -161,6 +161,11 @@ impl Data {
         self.state.retention.set_session_grace(grace);
     }
 
+    /// Whether this shard gives clients the time to return after an outage.
+    pub(crate) fn awaits_clients(&self) -> bool {
+        self.state.retention.awaits_clients()
+    }
+
     /// Sets whether an obstacle postpones the ends of grace periods and leases.
     pub(crate) fn set_obstacle(&mut self, now: Instant, is_ongoing: bool) {
         self.state.retention.obstacles.set_ongoing(now, is_ongoing);

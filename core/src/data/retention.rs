@@ -166,6 +166,10 @@ impl Retention {
         self.clock = self.clock.with_pause(is_paused);
     }
 
+    pub(super) fn awaits_clients(&self) -> bool {
+        self.comeback.running().is_some()
+    }
+
     pub(super) fn return_grace(&self) -> Duration {
         self.return_grace
     }

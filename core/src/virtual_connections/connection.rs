@@ -77,6 +77,7 @@ pub(super) struct Connection<P> {
     pub(super) repeats: PushRepeats,
     pub(super) polled: PolledSubscriptions,
     pub(super) traffic: ClientTraffic,
+    pub(super) opened_at: Instant,
     pub(super) active_at: Instant,
     /// When the unanswered liveness probe was sent.
     pub(super) probed_at: Option<Instant>,
@@ -135,6 +136,7 @@ impl<P> Connections<P> {
             repeats: PushRepeats::default(),
             polled: PolledSubscriptions::new(),
             traffic: ClientTraffic::default(),
+            opened_at: now.monotonic,
             active_at: now.monotonic,
             probed_at: None,
             predates_stall: false,

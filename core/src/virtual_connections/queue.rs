@@ -1,11 +1,14 @@
 //! Passes the queued events of the connections to the engine.
 
+use rollcall_protocol::model::closing::SocketEndedBy;
 use rollcall_protocol::model::names::ConnectId;
 
 use super::connection::QueuedEvent;
-use super::{ConnectionChange, TableEffect, TableHost, VirtualConnections};
+use super::{ClientKind, ConnectionChange, TableEffect, TableHost, VirtualConnections};
 use crate::engine::{Engine, Observer};
+use crate::limits;
 use crate::session::Event;
+use crate::session::core_message::ClosedBy;
 
 /// The most events of one connection that are handled before other connections get their turn.
 const EVENTS_PER_TURN: usize = 256;
@@ -61,7 +64,14 @@ impl<H: TableHost> VirtualConnections<H> {
                 }
                 Some(QueuedEvent::Closed(ended_by)) => {
                     changes.push(ConnectionChange::Closed(connect_id, ended_by));
-                    engine.enqueue(Event::Closed { connect_id, closed_by: ended_by.into() });
+                    let is_reconnecting = connection.kind == ClientKind::Grpc
+                        && ended_by == SocketEndedBy::Peer
+                        && engine.now().monotonic
+                            < connection.opened_at + limits::NACOS_RECONNECT_TIME
+                        && engine.data().awaits_clients();
+                    let closed_by =
+                        if is_reconnecting { ClosedBy::Server } else { ended_by.into() };
+                    engine.enqueue(Event::Closed { connect_id, closed_by });
                     self.connections.remove(connect_id);
                     return self.emit(TableEffect::Ended(connect_id));
                 }

@@ -495,6 +495,39 @@ fn a_node_that_is_cut_off_ends_a_lease_and_sends_its_client_on() {
 }
 
 #[test]
+fn after_an_outage_a_connection_that_its_client_closes_at_once_gets_a_grace_period() {
+    use crate::data::journal::replay::ReplayedService;
+    use rollcall_protocol::model::publisher::{Holder, Publisher};
+
+    for (is_restored, open_ms, stays) in [(true, 500, 1), (true, 2_000, 0), (false, 500, 0)] {
+        let (mut before, mut node) = (Node::new(), Node::new());
+        let (now, service) = (node.engine.now().monotonic, read("a").service().clone());
+        before.provider("x");
+        let datum = before.engine.data().datum(&service).unwrap();
+        let holder = Holder::RESTORED;
+        let publishers =
+            datum.publishers().iter().map(|it| Arc::new(Publisher { holder, ..(**it).clone() }));
+        let replayed = ReplayedService {
+            data_info_id: service.clone(),
+            version: datum.version(),
+            publishers: publishers.collect(),
+        };
+        if is_restored {
+            node.engine.data_mut().recover(now, limits::RESTART_GRACE, vec![replayed]);
+            node.engine.data_mut().serve(now);
+        }
+        let id = node.provider("x");
+        node.run(open_ms);
+
+        node.table.on_closed(id, SocketEndedBy::Peer);
+
+        node.run(3_000);
+        let listed = node.engine.data().datum(&service).map_or(0, |it| it.publishers().len());
+        assert_eq!(listed, stays);
+    }
+}
+
+#[test]
 fn after_a_stall_a_query_waits_only_in_a_cluster() {
     let mut node = Node::new();
     let id = node.provider("x");

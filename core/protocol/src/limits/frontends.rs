@@ -28,6 +28,9 @@ pub const GRPC_WINDOW_BYTES: u32 = 64 << 10;
 /// A Nacos client that has been silent for this long is probed. Clients normally send something
 /// every 5 s.
 pub const NACOS_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+/// After an outage, the Java and Python SDKs can reconnect twice, and close the first connection with its registrations. One that
+/// its client closes within this time therefore gets a grace period, while clients are awaited.
+pub const NACOS_RECONNECT_TIME: Duration = Duration::from_secs(2);
 /// A probed Nacos client is considered gone if it does not respond within this time.
 pub const NACOS_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a connection stays open after its last notifications, so that the client handles all of
