@@ -17,8 +17,8 @@
 //!    just sent it, and still waits.
 //! 4. **Floor.** A lease that ends leaves a tombstone with its date. Forgetting one raises the slot's *floor*, which is the date
 //!    of every unknown lease. Replicas keep only the floor, and journals only the latest date of the slot.
-//! 5. **Heartbeat.** It restarts the timers. While the owner is silent, the session reports success. A full heartbeat is a write
-//!    only if it describes a value that the lease has never had, because that registration was lost.
+//! 5. **Heartbeat.** It restarts the timers. The session reports success at once if its copy has the lease, or while the owner is
+//!    silent. A full heartbeat is a write only if it describes a value that the lease has never had: that registration was lost.
 //! 6. **Expiry.** Only a complete owner runs timers. Marking and removing are replicated, so a deposed owner can do neither.
 //! 7. **Outbox.** A session keeps each confirmed write for a while, and sends it in its resyncs. The later date wins. This covers
 //!    the loss of an owner together with its first replica.
@@ -39,6 +39,7 @@ pub(crate) use claim::{
 };
 pub(crate) use request::first_timeout;
 pub use request::{LeaseReply, LeaseRequest};
+pub(crate) use ticket::UNAWAITED;
 pub use ticket::{KnownDate, LeaseAttempt, LeaseResult};
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod accepting;
 mod body;
 mod buffers;
 mod capacity;
+mod client_socket;
 mod connection;
 mod deferred;
 mod exchange;
@@ -45,6 +46,7 @@ use permits::{HttpPermits, StopMode};
 pub use accepting::HttpListener;
 pub use body::{HttpBody, Interrupted, Sink};
 pub use capacity::{HttpCapacity, HttpLimits};
+pub use client_socket::ClientSocket;
 pub use handoff::HandoffChannel;
 pub use head::http_date;
 pub use hyper::http::request::Parts as RequestHead;
@@ -69,6 +71,8 @@ pub struct HttpRequest {
     pub local: SocketAddr,
     /// Whether it came through TLS.
     pub is_tls: bool,
+    /// Shows whether its client still waits.
+    pub client: ClientSocket,
 }
 
 /// Handles the requests of a port.

@@ -326,12 +326,22 @@ pub(crate) fn set_allowed_cpus(cpus: &[usize]) -> io::Result<()> {
     check(unsafe { libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &set) }).map(drop)
 }
 
-/// How long ago the last data arrived on a TCP connection, if its peer has closed it since.
-pub(crate) fn silence_of_closed_peer(socket: impl AsFd) -> Option<Duration> {
+/// A TCP connection that its peer has closed, at least for writing.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClosedPeer {
+    /// The time since its last data arrived.
+    pub(crate) silence: Duration,
+    /// The part of that time before the close. A reset has no time of its own, and counts as new.
+    pub(crate) open_for: Duration,
+}
+
+/// `None` while the peer has not closed the connection.
+pub(crate) fn closed_peer(fd: RawFd) -> Option<ClosedPeer> {
     const ESTABLISHED: u8 = 1;
+    const RESET: u8 = 7;
     // SAFETY: all fields are integers.
     let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
-    let (fd, mut len) = (socket.as_fd().as_raw_fd(), size_of_val(&info) as libc::socklen_t);
+    let mut len = size_of_val(&info) as libc::socklen_t;
     // SAFETY: the kernel writes at most `len` bytes to `info`.
     check(unsafe {
         libc::getsockopt(
@@ -343,7 +353,11 @@ pub(crate) fn silence_of_closed_peer(socket: impl AsFd) -> Option<Duration> {
         )
     })
     .ok()?;
-    (info.tcpi_state != ESTABLISHED).then(|| Duration::from_millis(info.tcpi_last_data_recv.into()))
+    let silence = Duration::from_millis(info.tcpi_last_data_recv.into());
+    // The FIN is the last segment with an acknowledgement.
+    let closed_ms = if info.tcpi_state == RESET { 0 } else { info.tcpi_last_ack_recv };
+    let open_for = silence.saturating_sub(Duration::from_millis(closed_ms.into()));
+    (info.tcpi_state != ESTABLISHED).then_some(ClosedPeer { silence, open_for })
 }
 
 /// The CPUs on which this thread may run.

@@ -130,6 +130,7 @@ impl<'a> Replicator<'a> {
                 report_again(&mut self.writer(), now.monotonic, session, out);
             }
             Event::LinkedFrom(sender) => {
+                self.state.leases.conditions.lost_at = Some(now.monotonic);
                 let slots = resend::slots_of_link(&self.cluster.table, sender);
                 self.repairs().on_linked(sender.node, slots, out);
             }

@@ -2,9 +2,13 @@
 
 use std::sync::Arc;
 
+use rollcall_cluster::exchange::Token;
 use rollcall_cluster::lease::{LeaseCall, LeaseDate, LeaseOutcome};
 
 use crate::limits;
+
+/// The token of a call that its session has answered.
+pub(crate) const UNAWAITED: Token = Token(0);
 
 /// The latest date of a slot that has reached this core.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

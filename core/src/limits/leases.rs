@@ -15,8 +15,10 @@ pub const LEASE_LAG_MIN: Duration = Duration::from_secs(1);
 pub const LEASE_LINK_SILENCE_MAX: Duration = Duration::from_secs(2);
 /// How often an owner announces its latest dates to the session nodes that do not replicate their slots.
 pub const LEASE_ANNOUNCEMENT_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a Nacos 1 SDK is asked for a full heartbeat, which shows a lost registration.
-pub const LEASE_DESCRIPTION_INTERVAL: Duration = Duration::from_secs(15);
+/// How often, and for how long, a Nacos 1 SDK is asked for a full heartbeat, which shows a lost registration.
+pub const LEASE_DESCRIPTION_PERIOD_AND_WINDOW_MS: (u64, u64) = (15_000, 6_000);
+/// A node with a copy answers heartbeats itself for this long after the owner has answered a call in time.
+pub const LEASE_PREDICTION_TIME: Duration = Duration::from_secs(5);
 /// Maximum number of values that an instance remembers between two full heartbeats. Beyond it, the next one changes nothing.
 pub const LEASE_EARLIER_VALUES_MAX: usize = 16;
 /// How long a session keeps a confirmed write, unless it is isolated. It covers two failovers in a row.

@@ -120,7 +120,8 @@ impl<S: HttpService> Exchanges<'_, S> {
         if !unread_for.is_zero() {
             head.extensions.insert(super::UnreadFor(unread_for));
         }
-        let mut request = HttpRequest { head, body, peer, local: self.origin.local, is_tls };
+        let (local, client) = (self.origin.local, self.transport.client_socket(is_tls));
+        let mut request = HttpRequest { head, body, peer, local, is_tls, client };
         let has_waited = match self.service.queue(&context, &request) {
             Some(queued) => match queued.await {
                 Ok(()) => true,
@@ -129,7 +130,7 @@ impl<S: HttpService> Exchanges<'_, S> {
             None => false,
         };
         // The client may have repeated a change at another node, and made later ones that it would undo.
-        if (has_waited || !request.head.method.is_safe()) && self.transport.is_abandoned() {
+        if (has_waited || !request.head.method.is_safe()) && client.has_given_up() {
             let reason = "the client closed the connection while its request was waiting";
             return Err(HttpRefusal::new(StatusCode::REQUEST_TIMEOUT, reason));
         }

@@ -233,6 +233,23 @@ fn a_change_is_refused_only_if_its_client_has_closed_during_a_stall() {
 }
 
 #[test]
+fn a_client_that_closes_after_a_wait_has_given_up() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("an address");
+    let mut client = std::net::TcpStream::connect(address).expect("a connection");
+    let (mut served, _) = listener.accept().expect("a connection");
+    let socket = ClientSocket::new(std::os::fd::AsFd::as_fd(&served), false);
+
+    client.write_all(b"DELETE /b HTTP/1.1\r\n\r\n").expect("room in the socket");
+    std::thread::sleep(Duration::from_millis(100));
+    assert!(!socket.has_given_up());
+    drop(client);
+
+    read_all(&mut served);
+    assert!(socket.has_given_up());
+}
+
+#[test]
 fn a_body_of_many_pieces_arrives_whole_with_its_length() {
     let server = TestHttpServer::start(HttpLimits::default());
 

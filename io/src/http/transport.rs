@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io;
 use std::net::{Shutdown, SocketAddr};
+use std::os::fd::{AsFd, AsRawFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use super::buffers::ConnectionBuffers;
 use super::capacity::RequestCounts;
 use super::long_target::LongTarget;
 use super::refusal::Cutoff;
-use super::{HttpLimits, Urgency, traffic};
+use super::{ClientSocket, HttpLimits, Urgency, traffic};
 use crate::runtime::TcpStream;
 use crate::sockets::stream::shut_down;
 use crate::sys;
@@ -342,6 +343,10 @@ impl HttpTransport {
         is_abandoned(self.stream.borrow().socket())
     }
 
+    pub(super) fn client_socket(&self, is_tls: bool) -> ClientSocket {
+        ClientSocket::new(self.stream.borrow().socket().as_fd(), is_tls)
+    }
+
     /// Closes the socket if the client's certificate has lost trust. Returns the cutoff once no request is
     /// being carried out, so that no change stops halfway.
     #[inline]
@@ -400,7 +405,8 @@ impl HttpTransport {
 
 /// Whether a client has given up. One that has just closed its write side still awaits its response.
 pub(super) fn is_abandoned(socket: &TcpStream) -> bool {
-    sys::silence_of_closed_peer(socket) >= Some(limits::STALL_THRESHOLD)
+    let closed = sys::closed_peer(socket.as_fd().as_raw_fd());
+    closed.is_some_and(|it| it.silence >= limits::STALL_THRESHOLD)
 }
 
 impl Read for HttpTransport {

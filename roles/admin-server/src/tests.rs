@@ -32,7 +32,7 @@ use rollcall_base::http::access::AccessPolicy;
 use rollcall_cluster::link::Roles;
 use rollcall_core::query::AdminCommand;
 use rollcall_io::executor::{WakeHandle, run_control};
-use rollcall_io::http::{Admitted, HttpRequest, HttpService};
+use rollcall_io::http::{Admitted, ClientSocket, HttpRequest, HttpService};
 use rollcall_meta_core::{OffClient, RegistrationSide};
 use rollcall_protocol::model::clients::ClientSelector;
 use rollcall_protocol::model::names::CoreId;
@@ -123,6 +123,7 @@ impl TestPort {
         *request.uri_mut() = path.parse().expect("a path");
         *request.headers_mut() = self.headers.clone();
         let request = HttpRequest {
+            client: ClientSocket::default(),
             head: request.into_parts().0,
             body: Bytes::from(body.to_owned()),
             peer: self.peer,

@@ -22,6 +22,7 @@ use rollcall_core::virtual_connections::{
 };
 use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::WakeHandle;
+use rollcall_io::http::ClientSocket;
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::closing::SocketEndedBy;
 use rollcall_protocol::model::names::{ConnectId, CoreId, Interner};
@@ -113,7 +114,7 @@ impl Gateway {
     /// Starts a call at once, and returns its response.
     pub(crate) fn call(&self, start: impl FnOnce(&mut Table, Call)) -> PendingCall<'_> {
         let pending = self.calls.expect_response();
-        self.update(|table| start(table, Call::Task(pending.ticket)));
+        self.update(|table| start(table, Call::task(pending.ticket)));
         pending
     }
 
@@ -121,9 +122,12 @@ impl Gateway {
     pub(crate) async fn lease(
         &self,
         caller: &Caller,
+        client: ClientSocket,
         request: LeaseRequest,
     ) -> Result<LeaseReply, Refusal> {
-        match self.call(|table, call| table.lease(caller, request, call)).await? {
+        let pending = self.calls.expect_response();
+        self.update(|table| table.lease(caller, request, Call::Task(pending.ticket, client)));
+        match pending.await? {
             Reply::Lease(reply) => Ok(reply),
             Reply::Done | Reply::List(_) | Reply::Redated(..) => Ok(LeaseReply::Unknown),
         }
@@ -174,7 +178,7 @@ impl Gateway {
     pub(crate) fn respond(&self, call: Call, result: CallResult) {
         match call {
             Call::Grpc(call) => call.respond(self, result),
-            Call::Task(ticket) => self.calls.answer(ticket, result),
+            Call::Task(ticket, _) => self.calls.answer(ticket, result),
             Call::Forwarded(core, ticket) => {
                 let list = result.map(Reply::into_list);
                 self.send_poll_message(core, PollMessage::Response { list, ticket });

@@ -199,10 +199,10 @@ impl HttpApi {
             (V1Route::Service(name), _) => self.lists.get(&subscribe(name)?, query, request).await,
             (V1Route::Provider(name, provider), "PUT") => {
                 let ttl = query.ttl()?;
-                leases::put(gateway, caller, id(name)?, provider, &request.body, ttl).await
+                leases::put(gateway, caller, id(name)?, provider, request, ttl).await
             }
             (V1Route::Provider(name, provider), _) => {
-                leases::end(gateway, caller, id(name)?, provider).await
+                leases::end(gateway, caller, id(name)?, provider, request).await
             }
             (V1Route::Instances(name), _) => {
                 Ok(instances_response(&instances.instances_of(&subscribe(name)?, None).await?))

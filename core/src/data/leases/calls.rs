@@ -18,7 +18,7 @@ use super::writer::{Found, LeaseWriter};
 use crate::data::retention::deregistration::Deregistration;
 use crate::data::topology::Topology;
 use crate::data::{Effect, memory};
-use crate::leases::{claim_for, first_timeout, redescribed, retimed};
+use crate::leases::{UNAWAITED, claim_for, first_timeout, redescribed, retimed};
 use crate::limits::{self, ClientTimes};
 
 /// A call as the owner gets it.
@@ -75,6 +75,9 @@ impl<T: Topology> LeaseWriter<'_, T> {
     ) {
         let write = Write { session, call: &sent.call, standing: sent.standing };
         let (outcome, service) = (self.apply(write, out), &write.call.service);
+        if token == UNAWAITED && write.is_waiting() {
+            return;
+        }
         let reveals_nothing = matches!(outcome, LeaseOutcome::Renewed { .. });
         let version =
             self.state.datums.get(service).map_or(DatumVersion::UNKNOWN, |it| it.version());
@@ -174,7 +177,10 @@ impl<T: Topology> LeaseWriter<'_, T> {
         let admitted = self.admit(write, &mut lease, &claim, before);
         admitted.inspect_err(|_| self.state.release_if_unused(now.monotonic, service))?;
         if key.1.is_instance() {
-            lease.descriptions = self.take_descriptions(&key, previous.as_ref(), call, &claim);
+            lease.descriptions = self.take_descriptions(&key, previous.as_ref(), Some(&claim));
+            if call.action.is_heartbeat() {
+                lease.descriptions.on_matching();
+            }
             claim.registered = lease.descriptions.stored_in(claim.registered);
         }
         let has_same_timers =
@@ -259,7 +265,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
         if found.as_ref().is_none_or(|found| found.key != key) {
             self.topology.mark_dirty(service, None);
         }
-        self.leave_tombstone(key, (date, Some(write.written_at(now.monotonic))));
+        self.leave_tombstone(key, (date, Some(write.written_at(now.monotonic))), None);
         self.record_date(self.topology.slot_start(service), date);
         // It also ends the grace period of a gRPC connection that had the same instance, and the overrides.
         let id = found.as_ref().map_or(&call.id, |found| &found.claim.register_id);

@@ -10,6 +10,7 @@ use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::memory;
 use rollcall_protocol::support::budget::RemovalAllowance;
 
+use super::descriptions::EarlierValues;
 use super::table::{TableKey, WrittenAt};
 use crate::leases::KnownDate;
 use crate::limits;
@@ -35,7 +36,7 @@ pub(super) type Tombstone = (LeaseDate, Option<WrittenAt>);
 pub(in crate::data) struct LeaseDates {
     slots: BTreeMap<u64, SlotState>,
     /// The current generation and the older one, each with its size in bytes.
-    tombstones: [(BTreeMap<TableKey, Tombstone>, usize); 2],
+    tombstones: [(BTreeMap<TableKey, (Tombstone, EarlierValues)>, usize); 2],
     forgets_at: Option<Instant>,
     pub(super) allowance: RemovalAllowance,
     /// The slots whose latest date some session nodes have not received.
@@ -95,18 +96,25 @@ impl LeaseDates {
     /// The tombstone of a lease that has no claim, or the floor.
     pub(super) fn of_unknown(&self, slot_start: u64, key: &TableKey) -> Tombstone {
         let floor = self.slots.get(&slot_start).map(|it| (it.floor, None));
-        floor.max(self.tombstone(key)).unwrap_or_default()
+        floor.max(self.ended(key).map(|it| it.0)).unwrap_or_default()
     }
 
-    pub(super) fn tombstone(&self, key: &TableKey) -> Option<Tombstone> {
-        self.tombstones.iter().filter_map(|(dates, _)| dates.get(key)).max().copied()
+    /// The tombstone of a lease, and the values that its client may still describe.
+    pub(super) fn ended(&self, key: &TableKey) -> Option<&(Tombstone, EarlierValues)> {
+        self.tombstones.iter().filter_map(|(dates, _)| dates.get(key)).max_by_key(|it| it.0)
     }
 
     /// Leaves the tombstone of a lease.
-    pub(super) fn on_ended(&mut self, now: Instant, slot_start: u64, key: TableKey, it: Tombstone) {
+    pub(super) fn on_ended(
+        &mut self,
+        now: Instant,
+        slot_start: u64,
+        key: TableKey,
+        it: (Tombstone, EarlierValues),
+    ) {
         let (slot, (dates, bytes)) =
             (self.slots.entry(slot_start).or_default(), &mut self.tombstones[0]);
-        slot.ended = slot.ended.max(it.0);
+        slot.ended = slot.ended.max(it.0.0);
         let size = memory::REMOVAL_BYTES + key.0.len() + key.1.0.text_bytes();
         *bytes += dates.insert(key, it).map_or(size, |_| 0);
         let is_full =

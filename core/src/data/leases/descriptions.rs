@@ -4,27 +4,26 @@
 //! and that stays. Otherwise the registration was lost, at an isolated node or with the end of a journal.
 
 use rollcall_cluster::lease::LeaseTerms;
-use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::lifetime::{HeartbeatDigest, Lifetime, Registered};
 use rollcall_protocol::model::publisher::Publisher;
 
 use crate::leases::digest_of;
 use crate::limits;
 
+/// The values that an instance has had since its last full heartbeat, oldest first.
+pub(super) type EarlierValues = Vec<HeartbeatDigest>;
+
 /// What the heartbeats of an instance may describe besides its value.
 #[derive(Debug, Default)]
 pub(super) struct Descriptions {
-    /// Its values since the last full heartbeat, oldest first.
-    pub(super) earlier: Vec<HeartbeatDigest>,
+    pub(super) earlier: EarlierValues,
     /// The client has sent a light heartbeat or a matching one. Others may omit the weight and the metadata that they registered.
-    is_from_sdk: bool,
-    /// When the client was last asked for a full heartbeat, or first heard.
-    asked_at: Option<Instant>,
+    pub(super) is_from_sdk: bool,
 }
 
 impl Descriptions {
     /// For a lease that has had these values.
-    pub(super) fn after(earlier: Vec<HeartbeatDigest>) -> Self {
+    pub(super) fn after(earlier: EarlierValues) -> Self {
         Self { earlier, ..Self::default() }
     }
 
@@ -54,20 +53,6 @@ impl Descriptions {
         } else if !self.earlier.contains(&value) {
             self.earlier.push(value);
         }
-    }
-
-    /// Whether the response to a heartbeat asks for a full heartbeat. An SDK has one switch for all its instances, so another one may
-    /// send that. The requests therefore go on, whatever has arrived.
-    pub(super) fn asks_for_full(&mut self, now: Instant, is_light: bool) -> bool {
-        self.is_from_sdk |= is_light;
-        let asked_at = self.asked_at.get_or_insert(now);
-        // No lost registration can be found until one has arrived, so the first heartbeat asks at once.
-        let is_due = *asked_at + limits::LEASE_DESCRIPTION_INTERVAL <= now
-            || is_light && self.earlier == [HeartbeatDigest::UNKNOWN] && *asked_at == now;
-        if is_due {
-            *asked_at = now;
-        }
-        is_due && self.is_from_sdk
     }
 
     /// Takes a full heartbeat that describes the value of the instance.

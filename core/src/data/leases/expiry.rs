@@ -25,7 +25,7 @@ pub(crate) struct RenewalConditions {
     unreachable: Vec<NodeId>,
     /// The peers that have missed a heartbeat, and since when there is one. This node may be isolated, and not know yet.
     silent: (Vec<NodeId>, Instant),
-    /// When a node to which renewals may have gone was last lost. It can be this one.
+    /// When a node or a link that may have carried renewals was last lost. The node can be this one.
     pub(in crate::data) lost_at: Option<Instant>,
     /// Several lost session nodes may be running. Each takes its first renewal of a provider for a registration, and confirms it.
     pub(crate) may_be_split: bool,

@@ -4,19 +4,44 @@ use std::sync::Arc;
 
 use rollcall_cluster::history::Cause;
 use rollcall_cluster::lease::{LeaseCall, LeaseOutcome};
-use rollcall_protocol::model::lifetime::HeartbeatDigest;
 use rollcall_protocol::model::publisher::Publisher;
 
 use super::calls::Write;
 use super::descriptions::Descriptions;
-use super::table::{Lease, TableKey};
+use super::table::{Lease, TableKey, key_of};
 use super::writer::{Found, LeaseWriter};
 use crate::access::Caller;
+use crate::data::Data;
 use crate::data::topology::Topology;
 use crate::leases::{
     adopt_credentials, claim_for, digest_of, first_timeout, redescribed, terms_of, with_health,
 };
-use crate::limits::ClientTimes;
+use crate::limits::{self, ClientTimes};
+
+impl Lease {
+    /// The response to a heartbeat. Each period of the lease's life but the first starts with a request for a full one. An SDK has one
+    /// switch for all its instances, so another one may send that. The requests therefore go on, whatever has arrived.
+    fn renewed(&self, now_ms: u64, claim: &Publisher) -> LeaseOutcome {
+        let (interval_ms, age_ms) =
+            (self.timers.interval_ms, now_ms.abs_diff(claim.registered.wall_ms()));
+        let (period_ms, window_ms) = limits::LEASE_DESCRIPTION_PERIOD_AND_WINDOW_MS;
+        let wants_full =
+            age_ms >= period_ms && age_ms % period_ms < window_ms.max(interval_ms.into());
+        LeaseOutcome::Renewed { interval_ms, wants_full }
+    }
+}
+
+impl Data {
+    /// The response to a heartbeat that only restarts timers, by this shard's copy. The lease must outlast the loss of one.
+    pub(crate) fn predict_renewal(&self, now_ms: u64, call: &LeaseCall) -> Option<LeaseOutcome> {
+        let lease = self.state.leases.get(&key_of(&call.service, &call.id))?;
+        let claim = self.owners_datum(&call.service)?.lease_claim(&lease.id)?;
+        let is_plain = lease.is_healthy
+            && call.action.terms().is_none_or(|it| it.boxes == claim.boxes)
+            && first_timeout(lease.timers, true).as_millis() / 3 >= lease.timers.interval_ms.into();
+        is_plain.then(|| lease.renewed(now_ms, claim))
+    }
+}
 
 impl<T: Topology> LeaseWriter<'_, T> {
     /// Restarts the timers of a lease, and repeats a registration that its heartbeat shows to be lost.
@@ -37,14 +62,14 @@ impl<T: Topology> LeaseWriter<'_, T> {
         });
         let has_other_caller = adopt_credentials(caller, &call.caller) || was_unknown;
         let was_healthy = std::mem::replace(&mut lease.is_healthy, true);
-        let (timeout, interval_ms) = (first_timeout(lease.timers, true), lease.timers.interval_ms);
+        let timeout = first_timeout(lease.timers, true);
         (lease.deadline, lease.renewed_at, lease.is_extended) = (now + timeout, Some(now), false);
         let described = call.action.terms();
         let is_lost = write.is_waiting()
             && is_own
             && described.is_some_and(|it| lease.descriptions.shows_loss(claim, it));
-        let wants_full =
-            write.is_waiting() && lease.descriptions.asks_for_full(now, described.is_none());
+        lease.descriptions.is_from_sdk |= write.is_waiting() && described.is_none();
+        let renewed = lease.renewed(self.now.wall_ms, claim);
         let registered = lease.descriptions.stored_in(claim.registered);
         leases.schedule(key);
         if !was_healthy || registered != claim.registered {
@@ -60,32 +85,25 @@ impl<T: Topology> LeaseWriter<'_, T> {
             lost.filter(|it| it.boxes != found.claim.boxes && write.follows(self.date_of(&found)));
         let date = |writer: &Self| writer.latest_date(&call.service).next();
         let written = lost.and_then(|terms| self.put(write, &terms, Some(found), date(self)).ok());
-        written.unwrap_or(LeaseOutcome::Renewed { interval_ms, wants_full })
+        written.unwrap_or(renewed)
     }
 
-    /// Takes the descriptions of a lease that a call is about to write with this claim.
+    /// Takes the descriptions of a lease that is about to get the `next` claim, or to end.
     pub(super) fn take_descriptions(
         &mut self,
         key: &TableKey,
         found: Option<&Found>,
-        call: &LeaseCall,
-        claim: &Publisher,
+        next: Option<&Publisher>,
     ) -> Descriptions {
-        let Some(Found { key, claim: previous }) = found else {
+        let Some(Found { key, claim }) = found else {
             // A script may have replaced the lease of a running SDK.
-            let is_unknown =
-                !call.action.is_heartbeat() && self.state.leases.dates.tombstone(key).is_some();
-            return Descriptions::after(Vec::from_iter(
-                is_unknown.then_some(HeartbeatDigest::UNKNOWN),
-            ));
+            let ended = self.state.leases.dates.ended(key);
+            return Descriptions::after(ended.map(|it| it.1.clone()).unwrap_or_default());
         };
         let known = self.state.leases.get_mut(key).map(|it| std::mem::take(&mut it.descriptions));
-        let mut descriptions = known.unwrap_or_else(|| Descriptions::of(previous));
-        if call.action.is_heartbeat() {
-            descriptions.on_matching();
-        } else if claim.boxes != previous.boxes
-            && let Some(digest) = digest_of(&previous.boxes)
-        {
+        let mut descriptions = known.unwrap_or_else(|| Descriptions::of(claim));
+        let is_replaced = key.1.is_instance() && next.is_none_or(|it| it.boxes != claim.boxes);
+        if let Some(digest) = is_replaced.then(|| digest_of(&claim.boxes)).flatten() {
             descriptions.on_replaced(digest);
         }
         descriptions

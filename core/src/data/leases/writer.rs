@@ -92,14 +92,15 @@ impl<T: Topology> LeaseWriter<'_, T> {
         }
     }
 
-    pub(super) fn leave_tombstone(&mut self, key: TableKey, tombstone: Tombstone) {
+    pub(super) fn leave_tombstone(&mut self, key: TableKey, it: Tombstone, found: Option<&Found>) {
+        let earlier = self.take_descriptions(&key, found, None).earlier;
         let slot_start = self.topology.slot_start(&key.0);
-        self.state.leases.dates.on_ended(self.now.monotonic, slot_start, key, tombstone);
+        self.state.leases.dates.on_ended(self.now.monotonic, slot_start, key, (it, earlier));
     }
 
     pub(super) fn end(&mut self, found: &Found, date: LeaseDate, cause: Cause) {
+        self.leave_tombstone(found.key.clone(), (date, None), Some(found));
         self.state.leases.remove(&found.key);
-        self.leave_tombstone(found.key.clone(), (date, None));
         self.unlist(found, cause);
     }
 

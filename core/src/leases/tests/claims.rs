@@ -72,7 +72,7 @@ fn a_later_lease_hides_a_connection_only_while_it_is_healthy() {
 
         assert_eq!(cluster.listed(), [V1]);
         cluster.assert_changes_after(15_000, &[GRPC]);
-        assert_eq!(cluster.send(A, light_beat(V1)), RENEWED);
+        assert_eq!(cluster.send(A, light_beat(V1)), FULL_DUE);
         assert_eq!(cluster.listed(), [V1]);
         assert_eq!(cluster.send(A, deregister(V1)), ENDED);
         assert_eq!(cluster.listed(), [GRPC]);

@@ -22,12 +22,12 @@ fn an_sdk_is_asked_for_a_full_heartbeat_regularly() {
     let mut node = TestCluster::single();
     node.must_send(A, register(V1));
 
-    let replies = [(); 4].map(|()| {
+    let replies = [(); 6].map(|()| {
         node.wait(5_000);
         node.send(A, light_beat(V1))
     });
 
-    assert_eq!(replies, [RENEWED, RENEWED, RENEWED, FULL_DUE]);
+    assert_eq!(replies, [RENEWED, RENEWED, FULL_DUE, FULL_DUE, RENEWED, FULL_DUE]);
 }
 
 #[test]
@@ -70,9 +70,19 @@ fn an_instance_that_a_script_has_deregistered_and_registered_keeps_its_value() {
         node.must_send(A, request);
     }
 
-    assert_eq!(node.send(A, light_beat(V1)), FULL_DUE);
-    node.must_send(A, full_beat(V1));
-    node.must_send(A, full_beat(V1));
+    for heartbeat in [light_beat(V1), full_beat(V1), full_beat(V1)] {
+        node.must_send(A, heartbeat);
+    }
 
     assert_eq!(node.listed(), [V2]);
+}
+
+#[test]
+fn a_lost_registration_is_repeated_for_an_instance_that_has_registered_again() {
+    let mut node = TestCluster::single();
+    for request in [register(V1), deregister(V1), register(V2), light_beat(V3), full_beat(V3)] {
+        node.must_send(A, request);
+    }
+
+    assert_eq!(node.listed(), [V3]);
 }

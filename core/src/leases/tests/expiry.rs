@@ -26,7 +26,7 @@ fn an_instance_turns_unhealthy_recovers_and_expires() {
         cluster.must_send(A, register(ADDRESS));
 
         cluster.assert_changes_after(15_000, &[UNHEALTHY]);
-        assert_eq!(cluster.send(A, light_beat(ADDRESS)), RENEWED);
+        assert_eq!(cluster.send(A, light_beat(ADDRESS)), FULL_DUE);
         assert_eq!(cluster.listed(), [ADDRESS]);
         cluster.assert_changes_after(15_000, &[UNHEALTHY]);
         cluster.assert_changes_after(15_000, &[]);
@@ -145,6 +145,17 @@ fn the_loss_of_session_nodes_postpones_a_deadline_only_once() {
 }
 
 #[test]
+fn a_heartbeat_that_a_broken_link_has_lost_costs_no_instance_its_health() {
+    let mut cluster = silent_for(10_000);
+    cluster.cut(D);
+    cluster.must_send(D, light_beat(ADDRESS));
+
+    cluster.heal(D);
+
+    cluster.assert_changes_after(15_000, &[UNHEALTHY]);
+}
+
+#[test]
 fn after_a_failover_a_healthy_instance_has_the_grace_period() {
     let mut cluster = silent_for(14_000);
 
@@ -195,7 +206,7 @@ fn planned_moves_keep_the_deadlines() {
 
 #[test]
 fn a_heartbeat_that_meets_a_planned_move_reaches_the_new_owner() {
-    let mut cluster = silent_for(10_000);
+    let mut cluster = silent_for(12_000);
     cluster.delayed.insert((D, A));
     let call = cluster.start(D, light_beat(ADDRESS));
 

@@ -48,6 +48,38 @@ fn a_heartbeat_costs_a_request_and_a_response() {
 }
 
 #[test]
+fn a_replica_answers_heartbeats_itself_while_the_owner_responds() {
+    let mut cluster = TestCluster::new();
+    cluster.must_send(B, register(V1));
+    let mut messages_after = |ms, heartbeat| {
+        cluster.wait(ms);
+        cluster.delivered.clear();
+        assert_eq!(cluster.send(B, heartbeat), RENEWED);
+        cluster.delivered.len()
+    };
+
+    let beats = [(1_000, light_beat(V1)), (0, full_beat(V1)), (4_500, light_beat(V1))];
+    assert_eq!(beats.map(|(ms, heartbeat)| messages_after(ms, heartbeat)), [1, 1, 2]);
+    assert_eq!(messages_after(4_000, light_beat(V1)), 1);
+
+    cluster.assert_changes_after(15_000, &["10.0.0.7:80?nacos.healthy=false&v=1"]);
+}
+
+#[test]
+fn a_replica_leaves_the_heartbeat_of_an_unknown_or_unhealthy_lease_to_the_owner() {
+    let mut cluster = TestCluster::new();
+    cluster.must_send(B, register(UNHEALTHY));
+    assert_eq!(cluster.send(B, light_beat(NEIGHBOR)), UNKNOWN);
+    cluster.delayed.insert((B, A));
+
+    let call = cluster.start(B, light_beat(ADDRESS));
+    assert_eq!(cluster.response(call), None);
+
+    cluster.release();
+    assert_eq!((cluster.finish(call), cluster.listed()), (RENEWED, vec![ADDRESS.to_owned()]));
+}
+
+#[test]
 fn a_heartbeat_succeeds_while_the_owner_is_silent_and_a_write_does_not() {
     let mut cluster = TestCluster::new();
     cluster.must_send(D, register(V1));
@@ -104,7 +136,7 @@ fn an_address_has_one_instance_whichever_cluster_a_request_names() {
         assert_eq!(cluster.take_removals(), [Cause::Replaced]);
 
         cluster.wait(20_000);
-        assert_eq!(cluster.send(A, full_beat(EAST)), RENEWED);
+        assert_eq!(cluster.send(A, full_beat(EAST)), FULL_DUE);
         cluster.wait(10_000);
         assert_eq!(cluster.listed(), [WEST]);
 

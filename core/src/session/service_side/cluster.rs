@@ -116,7 +116,7 @@ impl SessionCluster {
         if self.resyncs_due.is_empty() { self.digests_due } else { Instant::default() }
     }
 
-    fn owner_of(&self, id: &DataInfoId) -> NodeId {
+    pub(super) fn owner_of(&self, id: &DataInfoId) -> NodeId {
         self.table.row(self.table.slot_of(id)).owner
     }
 

@@ -34,8 +34,8 @@ use super::registrations::{RegistrationAction, SessionRegistrations};
 use crate::data::Data;
 use crate::limits;
 use crate::session::identity::SessionIdentity;
+pub(super) use leases::LocalCall;
 use leases::LocalLeases;
-pub(super) use leases::{LocalCall, UNAWAITED};
 use list::{DegradedList, ListSource, look_the_same};
 use slots::{DegradedSlots, SlotChanges};
 

@@ -14,13 +14,13 @@ use rollcall_cluster::lease::{
 use rollcall_cluster::slots::Slot;
 use rollcall_meta_core::RegistrationSide;
 use rollcall_protocol::machine::Instant;
-use rollcall_protocol::model::names::{CoreId, DataInfoId};
+use rollcall_protocol::model::names::{CoreId, DataInfoId, NodeId};
 
 use super::ServiceHandler;
-use super::degraded::{LocalCall, UNAWAITED};
+use super::degraded::LocalCall;
 use super::lease_outbox::LeaseOutbox;
 use crate::data::Data;
-use crate::leases::{KnownDate, LeaseAttempt, LeaseResult};
+use crate::leases::{KnownDate, LeaseAttempt, LeaseResult, UNAWAITED};
 use crate::limits;
 use crate::session::core_message::{BarrierResult, CoreMessage, ToHome, ToSocket};
 
@@ -38,6 +38,8 @@ pub(super) struct LeaseCalls {
     pub(super) outbox: LeaseOutbox,
     /// The dates that owners have sent in responses and announcements.
     dates: BTreeMap<Slot, KnownDate>,
+    /// Until when the heartbeats for each owner need no response. The next one then shows whether that owner is slow.
+    responsive_until: BTreeMap<NodeId, Instant>,
     /// The latest call that has timed out.
     timed_out: u64,
     /// An owner has answered a heartbeat after its timeout, so it is slow and not dead.
@@ -104,6 +106,15 @@ impl ServiceHandler<'_> {
         self.side.leases.last_token += 1;
         let token = Token(self.side.leases.last_token);
         if !self.side.degraded.slots.contains(&call.service) {
+            let owner = self.side.cluster.as_ref().map(|it| it.owner_of(&call.service));
+            let until = owner.and_then(|it| self.side.leases.responsive_until.get(&it));
+            if is_heartbeat
+                && Some(&self.now.monotonic) < until
+                && let Some(outcome) = shard.predict_renewal(self.now.wall_ms, &call)
+            {
+                self.send_to_owner(waiting(UNAWAITED, call, ticket));
+                return self.answer_lease(&pending, LeaseResult::Decided(outcome, ticket));
+            }
             self.send_to_owner(waiting(token, call, ticket));
         } else {
             if is_heartbeat {
@@ -160,7 +171,9 @@ impl ServiceHandler<'_> {
             LeaseOutcome::Added | LeaseOutcome::Changed | LeaseOutcome::Unchanged => true,
             _ => call.action == LeaseAction::End && !matches!(outcome, LeaseOutcome::Stale(_)),
         };
-        if self.side.cluster.is_some() {
+        if let Some(cluster) = &self.side.cluster {
+            let until = now.monotonic + limits::LEASE_PREDICTION_TIME;
+            leases.responsive_until.insert(cluster.owner_of(service), until);
             let slot = self.context.identity.slot(service);
             leases.dates.entry(slot).or_default().raise(now.wall_ms, date);
             // New timers must not be applied to an earlier value.

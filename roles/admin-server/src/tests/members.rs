@@ -192,7 +192,8 @@ async fn send(
         AdminPort { admin: Rc::clone(admin), role, to_clients: None, is_client_path: |_| false };
     let response = match port.admit(&head, peer) {
         Ok(Admitted::Here { context, .. }) => {
-            let request = HttpRequest { head, body: Bytes::new(), peer, local, is_tls: false };
+            let (body, client) = (Bytes::new(), ClientSocket::default());
+            let request = HttpRequest { head, body, peer, local, is_tls: false, client };
             port.answer(context, request).await
         }
         Ok(Admitted::Handoff(_)) => panic!("nobody else answers"),

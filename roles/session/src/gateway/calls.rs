@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use rollcall_core::virtual_connections::{CallResult, Reply};
+use rollcall_io::http::ClientSocket;
 use rollcall_protocol::model::names::CoreId;
 use slab::Slab;
 
@@ -14,12 +15,19 @@ use super::grpc_client::GrpcCall;
 /// Where the response to a call goes.
 pub(crate) enum Call {
     Grpc(GrpcCall),
-    /// To the task with this ticket on this core.
-    Task(usize),
+    /// To the task with this ticket on this core, which serves this socket.
+    Task(usize, ClientSocket),
     /// To the task with this ticket on another core.
     Forwarded(CoreId, usize),
     /// Nowhere.
     Ignored,
+}
+
+impl Call {
+    /// A call of a task that is never repeated.
+    pub(crate) fn task(ticket: usize) -> Self {
+        Self::Task(ticket, ClientSocket::default())
+    }
 }
 
 /// The calls that tasks await, by ticket.
@@ -65,7 +73,7 @@ impl Drop for PendingCall<'_> {
 }
 
 impl WaitingCalls {
-    /// Whether the task of a call still waits. It ends when its client closes the connection.
+    /// Whether the task of a call still waits, and so keeps its connection.
     pub(super) fn is_waiting(&self, ticket: usize) -> bool {
         matches!(self.0.borrow().get(ticket), Some(Waiter::Waiting(_)))
     }

@@ -104,7 +104,7 @@ impl TableHost for Outlets {
     }
 
     fn is_waiting(&self, call: &Call) -> bool {
-        matches!(*call, Call::Task(ticket) if self.calls.is_waiting(ticket))
+        matches!(*call, Call::Task(ticket, client) if self.calls.is_waiting(ticket) && !client.has_given_up())
     }
 
     fn has_room_for_response(&self, id: ConnectId) -> bool {

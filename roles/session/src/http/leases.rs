@@ -6,7 +6,7 @@ use std::time::Duration;
 use rollcall_base::http::reply;
 use rollcall_core::access::Caller;
 use rollcall_core::leases::{LeaseReply, LeaseRequest};
-use rollcall_io::http::HttpResponse;
+use rollcall_io::http::{HttpRequest, HttpResponse};
 use rollcall_protocol::model::names::DataInfoId;
 use serde_json::json;
 
@@ -21,14 +21,14 @@ pub(super) async fn put(
     caller: &Caller,
     service: DataInfoId,
     provider: &str,
-    body: &[u8],
+    HttpRequest { body, client, .. }: &HttpRequest,
     ttl: Duration,
 ) -> Result<HttpResponse, HttpError> {
     let value =
         str::from_utf8(body).map_err(|_| bad_request("the request body is not valid UTF-8"))?;
     let value = if value.is_empty() { provider } else { value };
     let request = LeaseRequest::put_provider(service, provider, value, ttl);
-    let reply = gateway.lease(caller, request).await;
+    let reply = gateway.lease(caller, *client, request).await;
     let is_renewal = matches!(reply, Ok(LeaseReply::Renewed { .. }));
     gateway.auth.request_counts.add(if is_renewal {
         RequestKind::Heartbeat
@@ -49,9 +49,9 @@ pub(super) async fn end(
     caller: &Caller,
     service: DataInfoId,
     provider: &str,
+    http: &HttpRequest,
 ) -> Result<HttpResponse, HttpError> {
-    let request = LeaseRequest::end_provider(service, provider);
-    match gateway.lease(caller, request).await? {
+    match gateway.lease(caller, http.client, LeaseRequest::end_provider(service, provider)).await? {
         LeaseReply::Unknown => Err(not_found(
             "provider not found: it was not registered with this access key, or its TTL expired",
         )),

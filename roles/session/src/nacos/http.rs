@@ -3,7 +3,7 @@
 use hyper::HeaderMap;
 use rollcall_core::access::{Caller, Grant};
 use rollcall_core::persistent::PersistentUpdate;
-use rollcall_io::http::{HttpRequest, HttpResponse};
+use rollcall_io::http::{ClientSocket, HttpRequest, HttpResponse};
 use rollcall_meta_core::auth::Permission;
 use rollcall_protocol::message::ToMessage;
 use rollcall_protocol::nacos::{Form, NacosService};
@@ -18,6 +18,7 @@ pub(super) struct FormRequest<'a> {
     pub(super) caller: &'a Caller,
     pub(super) form: &'a Form,
     pub(super) headers: &'a HeaderMap,
+    pub(super) client: ClientSocket,
 }
 
 impl FormRequest<'_> {
@@ -55,7 +56,8 @@ pub(super) struct RoutedRequest<'a> {
 
 impl<'a> RoutedRequest<'a> {
     pub(super) fn form_request(&self) -> FormRequest<'a> {
-        FormRequest { caller: self.caller, form: self.form, headers: &self.http.head.headers }
+        let (headers, client) = (&self.http.head.headers, self.http.client);
+        FormRequest { caller: self.caller, form: self.form, headers, client }
     }
 
     /// Whether the path belongs to the console API of Nacos 3, which differs a little from its admin API.

@@ -158,7 +158,8 @@ mod tests {
         let operation = NacosOperation::find(method, head.uri.path().to_owned());
         assert!(operation.area.is_some(), "{line}");
         let peer = ([127, 0, 0, 1], 1).into();
-        operation.work(&HttpRequest { head, body: body.into(), peer, local: peer, is_tls: false })
+        let (body, client) = (body.into(), rollcall_io::http::ClientSocket::default());
+        operation.work(&HttpRequest { head, body, peer, local: peer, is_tls: false, client })
     }
 
     #[test]

@@ -18,10 +18,9 @@ use rollcall_protocol::model::publisher::{Holder, Publisher, Publishers};
 use rollcall_protocol::model::version::DatumVersion;
 use rollcall_protocol::refusal::RefusalKind;
 
-use crate::leases::{LeaseKey, claim_for, find_claim, first_timeout, terms_of, with_health};
-
-/// The token of a forwarded heartbeat or an expiry, for which no client waits.
-pub(in crate::session) const UNAWAITED: Token = Token(0);
+use crate::leases::{
+    LeaseKey, UNAWAITED, claim_for, find_claim, first_timeout, terms_of, with_health,
+};
 
 /// A call that an isolated node serves.
 #[derive(Clone, Copy)]

@@ -80,7 +80,7 @@ impl NamingHandler {
             return request.store(&self.shared, PersistentUpdate::Register(named)).await;
         }
         let put = LeaseRequest::put_instance(self.id_of(&named.service), &named.instance);
-        match self.gateway.lease(request.caller, put).await? {
+        match self.gateway.lease(request.caller, request.client, put).await? {
             LeaseReply::Renewed { .. } => self.gateway.table().refuse_if_cut_off(),
             _ => Ok(()),
         }
@@ -92,7 +92,7 @@ impl NamingHandler {
             return request.store(&self.shared, PersistentUpdate::Deregister(named)).await;
         }
         let end = LeaseRequest::end_instance(self.id_of(&named.service), &named.instance);
-        self.gateway.lease(request.caller, end).await.map(drop)
+        self.gateway.lease(request.caller, request.client, end).await.map(drop)
     }
 
     pub(super) async fn on_heartbeat(
@@ -107,7 +107,7 @@ impl NamingHandler {
         // What may not be registered may still exist.
         let registers = matches!(checked, Some(Ok(())));
         let renewal = LeaseRequest::renew_instance(self.id_of(&service), &instance, registers);
-        let reply = self.gateway.lease(request.caller, renewal).await?;
+        let reply = self.gateway.lease(request.caller, request.client, renewal).await?;
         let is_next_light = self.is_light_beat_enabled.get()
             && !matches!(reply, LeaseReply::FullHeartbeatDue { .. });
         let (code, interval_ms) = match reply {
@@ -159,7 +159,7 @@ impl NamingHandler {
                 return Ok(());
             };
             let retime = LeaseRequest::retime_instance(grant.service().clone(), &named.instance);
-            return self.gateway.lease(request.caller, retime).await.map(drop);
+            return self.gateway.lease(request.caller, request.client, retime).await.map(drop);
         }
         // The override covers these fields. It has no health, which is stored with the instance.
         (edit.enabled, edit.weight, edit.metadata) = (None, None, None);

@@ -85,7 +85,7 @@ impl NamingHandler {
             self.pollers.forwarded.update(|count| count + 1);
             self.gateway.send_poll_message(core, PollMessage::Request { from, poll, ticket });
         } else {
-            self.serve_poll(poll, Call::Task(ticket));
+            self.serve_poll(poll, Call::task(ticket));
         }
         response.await.map(Reply::into_list)
     }
@@ -98,7 +98,7 @@ impl NamingHandler {
             }
             PollMessage::Response { list, ticket } => {
                 self.pollers.forwarded.update(|count| count - 1);
-                self.gateway.respond(Call::Task(ticket), list.map(Reply::List));
+                self.gateway.respond(Call::task(ticket), list.map(Reply::List));
             }
         }
     }

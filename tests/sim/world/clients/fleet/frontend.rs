@@ -68,16 +68,14 @@ pub(in crate::world) enum FrontendInput {
         caller: Caller,
         request: LeaseRequest,
     },
-    /// The client of a call has closed its connection.
-    GiveUp(u64),
 }
 
 /// The sockets of a core's virtual connections.
 pub(in crate::world) struct VirtualSockets {
     limits: Arc<Admission>,
     omitted: Option<OmittedRule>,
-    /// The calls whose clients have left.
-    abandoned: BTreeSet<u64>,
+    /// The calls whose clients have left. The kernel knows that even while the core does not run.
+    pub(super) abandoned: BTreeSet<u64>,
     /// The one client that is behind with its pushes.
     blocked: Option<ConnectId>,
 }
@@ -308,9 +306,11 @@ impl SimWorld {
                 call.start(&mut frontend.table)
             }
             FrontendInput::Lease { ticket, caller, request } => {
-                frontend.table.lease(&caller, request, ticket)
+                // As the HTTP server does.
+                if frontend.table.host.is_waiting(&ticket) {
+                    frontend.table.lease(&caller, request, ticket);
+                }
             }
-            FrontendInput::GiveUp(ticket) => _ = frontend.table.host.abandoned.insert(ticket),
             FrontendInput::Listen(id, md5) => {
                 let has_barrier = self.omitted != Some(OmittedRule::ListenersSpared);
                 let committed = has_barrier.then(|| self.meta.state().settings().configs().clone());

@@ -193,8 +193,10 @@ impl SimWorld {
         };
         self.fleet.renewers.all[provider].awaited = None;
         let waited_ms = now.since(attempt.sent_at).as_millis() as u64;
-        if waited_ms <= limits::LEASE_RETRY_AGE_MS_MAX || self.fleet.random.chance(500) {
-            self.send_to(attempt.target, FrontendInput::GiveUp(attempt.ticket));
+        let is_seen = waited_ms <= limits::LEASE_RETRY_AGE_MS_MAX || self.fleet.random.chance(500);
+        if is_seen && self.is_alive(attempt.target) {
+            let Target { node, core, .. } = attempt.target;
+            self.frontend(node, core).table.host.abandoned.insert(attempt.ticket);
         }
     }
 
