@@ -20,7 +20,7 @@
 //! 5. **Heartbeat.** It restarts the timers. The session reports success at once if its copy has the lease, or while the owner is
 //!    silent. A full heartbeat is a write only if it describes a value that the lease has never had: that registration was lost.
 //! 6. **Expiry.** Only a complete owner runs timers. Marking and removing are replicated, so a deposed owner can do neither.
-//! 7. **Outbox.** A session keeps each confirmed write for a while, and sends it in its resyncs. The later date wins. This covers
+//! 7. **Outbox.** A session keeps each applied write for a while, and sends it in its resyncs. The later date wins. This covers
 //!    the loss of an owner together with its first replica.
 //! 8. **Isolation.** An isolated node holds each write with its ticket, and shows it in its degraded lists. When it heals, rule 2
 //!    decides. The owner returns the age of the state that makes it stale, and the node repeats it with a new ticket only if it is

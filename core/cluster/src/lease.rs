@@ -159,8 +159,8 @@ pub struct SentCall {
 impl SentCall {
     /// Adds the time in a queue to a held write.
     pub fn on_waited(&mut self, waited: Duration) {
-        if let Standing::Held { held_for, .. } = &mut self.standing {
-            *held_for = held_for.saturating_add(waited);
+        if let Standing::Held { age, held_for, .. } = &mut self.standing {
+            (*age, *held_for) = (age.saturating_add(waited), held_for.saturating_add(waited));
         }
     }
 }
@@ -221,19 +221,4 @@ pub struct ReplicatedLease {
     pub left: TimeLeft,
     /// The age of its latest write, if an isolated node has held that.
     pub held_for: Option<Duration>,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_date_of_an_epoch_follows_those_of_earlier_epochs() {
-        let epochs =
-            [Epoch::FIRST, Epoch(2), Epoch(70_000), Epoch::first_of(1), Epoch::first_of(9)];
-
-        for [earlier, later] in epochs.map(LeaseDate::start_of).array_windows() {
-            assert!(LeaseDate(earlier.0 + u64::from(u32::MAX)) < *later);
-        }
-    }
 }

@@ -4,9 +4,11 @@ mod access;
 mod capacity;
 mod claims;
 mod cluster;
+mod dates;
 mod descriptions;
 mod expiry;
 mod isolation;
+mod keys;
 mod ordering;
 mod requests;
 

@@ -54,18 +54,3 @@ pub enum LeaseResult {
     /// The node has become isolated. It serves the write if that is repeated with this ticket, which it had.
     Interrupted(LeaseDate),
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_date_that_arrives_well_after_a_request_is_no_ticket_for_it() {
-        let mut known = KnownDate::default();
-        known.raise(5_000, LeaseDate(7));
-        known.raise(9_000, LeaseDate(6));
-
-        assert_eq!(known.ticket(9_000, 5_000), LeaseDate(7));
-        assert_eq!(known.ticket(9_000, 4_000), LeaseDate::LOWEST);
-    }
-}

@@ -178,9 +178,8 @@ impl<T: Topology> LeaseWriter<'_, T> {
         admitted.inspect_err(|_| self.state.release_if_unused(now.monotonic, service))?;
         if key.1.is_instance() {
             lease.descriptions = self.take_descriptions(&key, previous.as_ref(), Some(&claim));
-            if call.action.is_heartbeat() {
-                lease.descriptions.on_matching();
-            }
+            // A heartbeat describes what its client has last registered.
+            lease.descriptions.earlier.retain(|_| !call.action.is_heartbeat());
             claim.registered = lease.descriptions.stored_in(claim.registered);
         }
         let has_same_timers =

@@ -55,16 +55,11 @@ impl Descriptions {
         }
     }
 
-    /// Takes a full heartbeat that describes the value of the instance.
-    pub(super) fn on_matching(&mut self) {
-        (self.earlier, self.is_from_sdk) = (Vec::new(), true);
-    }
-
     /// Takes a full heartbeat. Returns whether it describes a lost registration.
     pub(super) fn shows_loss(&mut self, claim: &Publisher, terms: &LeaseTerms) -> bool {
         let described = (terms.boxes != claim.boxes).then(|| digest_of(&terms.boxes)).flatten();
         let Some(described) = described.filter(|&it| Some(it) != digest_of(&claim.boxes)) else {
-            self.on_matching();
+            (self.earlier, self.is_from_sdk) = (Vec::new(), true);
             return false;
         };
         if self.earlier.iter().any(|&it| it == described || it == HeartbeatDigest::UNKNOWN) {

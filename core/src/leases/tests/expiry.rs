@@ -152,7 +152,10 @@ fn a_heartbeat_that_a_broken_link_has_lost_costs_no_instance_its_health() {
 
     cluster.heal(D);
 
-    cluster.assert_changes_after(15_000, &[UNHEALTHY]);
+    cluster.wait(14_000);
+    assert_eq!(cluster.listed(), [ADDRESS]);
+    cluster.wait(1_000);
+    assert_eq!(cluster.listed(), [UNHEALTHY]);
 }
 
 #[test]

@@ -399,3 +399,33 @@ fn a_heartbeat_after_a_held_deregistration_does_not_bring_the_previous_value_bac
 
     assert!(cluster.listed().iter().any(|it| it == V2), "{:?}", cluster.listed());
 }
+
+#[test]
+fn a_held_registration_outlasts_the_owner_that_has_applied_it_and_its_first_replica() {
+    let mut cluster = with_cut_off(&[]);
+    cluster.isolate(D, ALONE);
+    cluster.must_send(D, register(V1));
+    cluster.delayed.insert((A, C));
+    cluster.heal(D);
+    cluster.wait(100);
+    assert_eq!(cluster.listed(), [V1, "one"]);
+
+    cluster.lose(&[A, B], &[C]);
+
+    cluster.wait(1_000);
+    assert_eq!(cluster.listed(), [V1, "one"]);
+}
+
+#[test]
+fn a_held_registration_that_is_sent_again_keeps_no_dead_instance_healthy() {
+    let mut cluster = with_cut_off(&[]);
+    cluster.isolate(D, ALONE);
+    cluster.must_send(D, register(ADDRESS));
+    cluster.heal(D);
+    cluster.wait(17_000);
+
+    cluster.heal(D);
+
+    cluster.wait(100);
+    assert_eq!(cluster.listed(), [UNHEALTHY, "one"]);
+}

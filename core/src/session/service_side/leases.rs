@@ -157,8 +157,17 @@ impl ServiceHandler<'_> {
         }
         let LeaseResponse { outcome, date, version, held } = response;
         let (leases, is_held) = (&mut self.side.leases, held.is_some());
-        // The next renewal repairs the loss of any other.
-        if let Some(write) = held.filter(|it| it.call.action == LeaseAction::End) {
+        let is_registered = matches!(
+            outcome,
+            LeaseOutcome::Added | LeaseOutcome::Changed | LeaseOutcome::Unchanged
+        );
+        let is_kept = |it: &SentCall| match it.call.action {
+            LeaseAction::Put(_) => is_registered,
+            ref action => *action == LeaseAction::End,
+        };
+        if let Some(mut write) = held.filter(is_kept) {
+            // A held registration gets no date, so it must look older than the lease that it has written.
+            write.on_waited(limits::LEASE_LAG_MIN * u32::from(is_registered));
             leases.outbox.keep(now.monotonic, write);
         }
         let Some(pending) = leases.take(token) else {
@@ -167,10 +176,8 @@ impl ServiceHandler<'_> {
             return;
         };
         let (call, service) = (&pending.call, &pending.call.service);
-        let is_write = match outcome {
-            LeaseOutcome::Added | LeaseOutcome::Changed | LeaseOutcome::Unchanged => true,
-            _ => call.action == LeaseAction::End && !matches!(outcome, LeaseOutcome::Stale(_)),
-        };
+        let is_write = is_registered
+            || call.action == LeaseAction::End && !matches!(outcome, LeaseOutcome::Stale(_));
         if let Some(cluster) = &self.side.cluster {
             let until = now.monotonic + limits::LEASE_PREDICTION_TIME;
             leases.responsive_until.insert(cluster.owner_of(service), until);
