@@ -219,6 +219,6 @@ pub struct ReplicatedLease {
     pub earlier: Vec<HeartbeatDigest>,
     /// The time until it becomes unhealthy or is removed.
     pub left: TimeLeft,
-    /// The age of its latest write, if an isolated node has held that.
-    pub held_for: Option<Duration>,
+    /// If an isolated node has held its latest write: the age of that, and the latest date before the held writes.
+    pub held: Option<(Duration, LeaseDate)>,
 }

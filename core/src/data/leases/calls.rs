@@ -104,14 +104,15 @@ impl<T: Topology> LeaseWriter<'_, T> {
             found => found,
         };
         let (now, slot_start) = (self.now.monotonic, self.topology.slot_start(&call.service));
-        let time_of = |it: &Found| Some(self.state.leases.get(&it.key)?.written_at);
-        let listed = found.as_ref().map(|it| (self.date_of(it), time_of(it)));
+        let known = found.as_ref().and_then(|it| self.state.leases.get(&it.key));
+        let held_over = known.and_then(|it| it.held_over).filter(|_| write.is_held());
+        let date_of = |it| held_over.unwrap_or_else(|| self.date_of(it));
+        let listed = found.as_ref().map(|it| (date_of(it), known.map(|it| it.written_at)));
         let ended = found.as_ref().is_none_or(|it| it.key != key).then(|| self.tombstone_of(&key));
         let (date, written_at) = listed.max(ended).unwrap_or_default();
         let recovered = self.state.leases.dates.recovered_age(self.now.wall_ms, slot_start, date);
         let lease = found.as_ref().and_then(|found| self.state.leases.get_mut(&found.key));
-        let was_held = lease.as_ref().is_some_and(|it| it.was_held);
-        let is_overtaken = was_held && write.is_held() && Some(write.written_at(now)) < written_at;
+        let is_overtaken = held_over.is_some() && Some(write.written_at(now)) < written_at;
         if !write.follows(date) || is_overtaken {
             // A held registration still shows that its client was alive.
             let is_registration = write.is_held() && call.action.terms().is_some();
@@ -119,16 +120,15 @@ impl<T: Topology> LeaseWriter<'_, T> {
                 lease.extend_to(now + first_timeout(lease.timers, true) - write.age());
             }
             let age = written_at.map_or(Duration::ZERO, |at| at.age(now));
-            return LeaseOutcome::Stale(if was_held { age } else { age.max(recovered) });
+            return LeaseOutcome::Stale(if held_over.is_some() { age } else { age.max(recovered) });
         }
         // A request may have reached this owner later than the node that has expired the lease.
         let silence = write.age().saturating_sub(limits::LEASE_LAG_MIN);
         let was_renewed = lease.is_some_and(|it| {
             it.renewed_at.is_some_and(|at| now < at + it.timers.removed_after.min(silence))
         });
-        let date = match (write.standing, &call.action) {
-            (Standing::Confirmed { date, .. }, _) => date,
-            (Standing::Held { .. }, action) if *action != LeaseAction::End => date,
+        let next = match write.standing {
+            Standing::Confirmed { date, .. } => date,
             _ => self.latest_date(&call.service).next(),
         };
         let derived = found.as_ref().and_then(|Found { claim, .. }| match &call.action {
@@ -137,23 +137,25 @@ impl<T: Topology> LeaseWriter<'_, T> {
             _ => None,
         });
         match (derived.as_ref().or(call.action.terms()), &call.action, found) {
-            (Some(terms), _, found) => self.put(write, terms, found, date).unwrap_or_else(|it| it),
-            (_, LeaseAction::End, found) => self.deregister(write, found, date, out),
+            (Some(terms), _, found) => {
+                self.put(write, terms, found, [date, next]).unwrap_or_else(|it| it)
+            }
+            (_, LeaseAction::End, found) => self.deregister(write, found, next, out),
             (_, LeaseAction::Expire, Some(found)) if !was_renewed => {
-                self.end(&found, date, Cause::HeartbeatTimeout);
+                self.end(&found, self.date_of(&found), Cause::HeartbeatTimeout);
                 LeaseOutcome::Ended
             }
             _ => LeaseOutcome::Unknown,
         }
     }
 
-    /// Returns the outcome of a refusal as its error.
+    /// Writes a lease with a new date. Returns the outcome of a refusal as its error.
     pub(super) fn put(
         &mut self,
         write: Write<'_>,
         terms: &LeaseTerms,
         previous: Option<Found>,
-        date: LeaseDate,
+        [replaced, date]: [LeaseDate; 2],
     ) -> Result<LeaseOutcome, LeaseOutcome> {
         let (call, service, age, now) = (write.call, &write.call.service, write.age(), self.now);
         if previous.is_none() && age >= terms.timers.removed_after {
@@ -170,7 +172,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
             deadline: now.monotonic + left,
             renewed_at: Some(now.monotonic - age),
             written_at: write.written_at(now.monotonic),
-            was_held: write.is_held(),
+            held_over: write.is_held().then_some(replaced),
             charged_bytes: Self::charge_for(service, &claim),
             ..Lease::new(now.monotonic, call.id.clone(), terms.timers, terms.is_healthy)
         };

@@ -81,11 +81,12 @@ impl<T: Topology> LeaseWriter<'_, T> {
             self.topology.mark_dirty(&key.0, Some(&claim.register_id));
         }
         let lost = described.filter(|_| is_lost).and_then(|it| redescribed(claim, it));
-        let lost =
-            lost.filter(|it| it.boxes != found.claim.boxes && write.follows(self.date_of(&found)));
-        let date = |writer: &Self| writer.latest_date(&call.service).next();
-        let written = lost.and_then(|terms| self.put(write, &terms, Some(found), date(self)).ok());
-        written.unwrap_or(renewed)
+        let Some(terms) = lost.filter(|it| it.boxes != found.claim.boxes) else {
+            return renewed;
+        };
+        let dates = [self.date_of(&found), self.latest_date(&call.service).next()];
+        let written = write.follows(dates[0]).then(|| self.put(write, &terms, Some(found), dates));
+        written.and_then(Result::ok).unwrap_or(renewed)
     }
 
     /// Takes the descriptions of a lease that is about to get the `next` claim, or to end.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rollcall_cluster::admission::connections::{Admission, AdmissionError, SharedPermit};
 use rollcall_cluster::deadlines::TimeLeft;
-use rollcall_cluster::lease::{LeaseCall, LeaseTimers, ReplicatedLease};
+use rollcall_cluster::lease::{LeaseCall, LeaseDate, LeaseTimers, ReplicatedLease};
 use rollcall_protocol::machine::{Instant, earliest};
 use rollcall_protocol::model::names::{DataInfoId, RegisterId};
 use rollcall_protocol::model::publisher::Publisher;
@@ -57,8 +57,8 @@ pub(in crate::data) struct Lease {
     /// When this owner has last received a request for it.
     pub(super) renewed_at: Option<Instant>,
     pub(super) written_at: WrittenAt,
-    /// An isolated node has held its latest write, so that has no date of its own.
-    pub(super) was_held: bool,
+    /// If an isolated node has held its latest write, the latest date before the held ones. They do not make each other stale.
+    pub(super) held_over: Option<LeaseDate>,
     pub(super) descriptions: Descriptions,
     /// The loss of a node has postponed the deadline since then.
     pub(super) is_extended: bool,
@@ -81,7 +81,7 @@ impl Lease {
             deadline: now + first_timeout(timers, is_healthy),
             renewed_at: None,
             written_at: WrittenAt::before(now, Duration::ZERO),
-            was_held: false,
+            held_over: None,
             descriptions: Descriptions::default(),
             is_extended: false,
             scheduled_at: None,
@@ -102,20 +102,20 @@ impl Lease {
         id: &RegisterId,
         sent: ReplicatedLease,
     ) -> Self {
-        let ReplicatedLease { caller, timers, is_healthy, earlier, left, held_for } = sent;
+        let ReplicatedLease { caller, timers, is_healthy, earlier, left, held } = sent;
         let (deadline, descriptions) = (left.deadline(now), Descriptions::after(earlier));
-        let written_at = WrittenAt::before(now, held_for.unwrap_or_default());
+        let written_at = WrittenAt::before(now, held.unwrap_or_default().0);
         let lease = Self::new(now, id.clone(), timers, is_healthy);
-        Self { caller, deadline, descriptions, written_at, was_held: held_for.is_some(), ..lease }
+        Self { caller, deadline, descriptions, written_at, held_over: held.map(|it| it.1), ..lease }
     }
 
     /// What a replica needs beside the claim.
     pub(in crate::data) fn export(&self, now: Instant) -> ReplicatedLease {
         let (caller, earlier) = (self.caller.clone(), self.descriptions.earlier.clone());
-        let Self { timers, is_healthy, deadline, was_held, written_at, .. } = *self;
-        let (left, held_for) =
-            (TimeLeft::until(deadline, now), was_held.then(|| written_at.age(now)));
-        ReplicatedLease { caller, timers, is_healthy, earlier, left, held_for }
+        let Self { timers, is_healthy, deadline, held_over, written_at, .. } = *self;
+        let (left, age) = (TimeLeft::until(deadline, now), written_at.age(now));
+        let held = held_over.map(|date| (age, date));
+        ReplicatedLease { caller, timers, is_healthy, earlier, left, held }
     }
 
     pub(super) fn extend_to(&mut self, deadline: Instant) {

@@ -85,7 +85,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
         };
         lease.caller = known.and_then(|it| it.caller.clone());
         if let Some(known) = known.filter(|_| is_seen) {
-            (lease.written_at, lease.was_held) = (known.written_at, known.was_held);
+            (lease.written_at, lease.held_over) = (known.written_at, known.held_over);
         }
         let has_grace = succession != Succession::Handover && lease.is_healthy;
         let least =

@@ -429,3 +429,18 @@ fn a_held_registration_that_is_sent_again_keeps_no_dead_instance_healthy() {
     cluster.wait(100);
     assert_eq!(cluster.listed(), [UNHEALTHY, "one"]);
 }
+
+#[test]
+fn a_delayed_write_does_not_replace_a_later_one_that_an_isolated_node_has_held() {
+    let mut cluster = with_cut_off(&[]);
+    cluster.delayed.insert((C, A));
+    let abandoned = cluster.start(C, register(V1));
+    cluster.node(C).table.host.abandoned.insert(abandoned);
+    cluster.isolate(D, CUT_OFF);
+    cluster.must_send(D, register(V2));
+    cluster.heal(D);
+
+    cluster.release();
+
+    assert_all_show(&mut cluster, &[V2, "one"]);
+}

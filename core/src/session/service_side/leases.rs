@@ -161,14 +161,15 @@ impl ServiceHandler<'_> {
             outcome,
             LeaseOutcome::Added | LeaseOutcome::Changed | LeaseOutcome::Unchanged
         );
-        let is_kept = |it: &SentCall| match it.call.action {
-            LeaseAction::Put(_) => is_registered,
-            ref action => *action == LeaseAction::End,
-        };
-        if let Some(mut write) = held.filter(is_kept) {
-            // A held registration gets no date, so it must look older than the lease that it has written.
-            write.on_waited(limits::LEASE_LAG_MIN * u32::from(is_registered));
-            leases.outbox.keep(now.monotonic, write);
+        let standing = Standing::Confirmed { date, version, age: Duration::ZERO };
+        match held {
+            Some(write) if write.call.action == LeaseAction::End => {
+                leases.outbox.keep(now.monotonic, write)
+            }
+            Some(SentCall { call, .. }) if is_registered && call.action.terms().is_some() => {
+                leases.outbox.keep(now.monotonic, SentCall { call, standing })
+            }
+            _ => {}
         }
         let Some(pending) = leases.take(token) else {
             let is_late = !is_held && (1..=leases.timed_out).contains(&token.0);
@@ -185,7 +186,6 @@ impl ServiceHandler<'_> {
             leases.dates.entry(slot).or_default().raise(now.wall_ms, date);
             // New timers must not be applied to an earlier value.
             if is_write && !is_held && !matches!(call.action, LeaseAction::Retime(_)) {
-                let standing = Standing::Confirmed { date, version, age: Duration::ZERO };
                 leases.outbox.keep(now.monotonic, SentCall { call: Arc::clone(call), standing });
             }
         }

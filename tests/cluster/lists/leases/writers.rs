@@ -1,7 +1,9 @@
 //! Requests about one lease that reach different nodes at about the same time.
 
+use std::time::Duration;
+
 use rollcall_core::limits::STALL_THRESHOLD;
-use rollcall_tests::cluster::concurrently;
+use rollcall_tests::cluster::{concurrently, form};
 use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::health::wait_until_healthy;
 use rollcall_tests::{Cluster, Rollcall, eventually, http, program};
@@ -86,4 +88,30 @@ fn the_requests_of_a_client_that_has_closed_its_connection_undo_none_of_its_late
             assert_eq!(values(node), ["again", "later", &marker], "after n{index} was frozen");
         }
     }
+}
+
+#[test]
+fn a_registration_whose_client_has_given_up_during_a_short_freeze_is_dropped() {
+    let cluster = Cluster::new().default_timers();
+    let options = (0..3).map(|index| cluster.options(index));
+    let session = cluster.non_meta_options("session").set("node.roles", "session");
+    let nodes = form(options.chain([session]).map(|it| it.with_nacos()), Rollcall::with);
+    wait_until_settled(&nodes);
+    let (frozen, other) = (&nodes[3], &nodes[0]);
+    eventually("the provider is registered", || put(frozen, "gone", "first") == 200);
+
+    program::freeze(frozen.pid());
+    let request =
+        format!("PUT {SERVICE}/gone?ttl=3600 HTTP/1.1\r\nHost: {}\r\n\r\n", frozen.nacos());
+    let connection = http::begin(frozen.nacos(), request.as_bytes());
+    std::thread::sleep(Duration::from_millis(200));
+    drop(connection);
+    eventually("the provider is deleted", || matches!(delete(other, "gone"), 200 | 404));
+    program::signal(frozen.pid(), "CONT");
+
+    for marker in ["first", "second"] {
+        eventually("the node serves a later request", || put(frozen, "marker", marker) == 200);
+    }
+    eventually("the marker is listed", || values(other).iter().any(|it| it == "second"));
+    assert_eq!(values(other), ["second"]);
 }

@@ -137,7 +137,7 @@ impl Generator {
             timers: self.timers(),
             is_healthy: self.below(2) == 0,
             left: TimeLeft::until(Instant(self.below(1 << 40)), Instant(0)),
-            held_for: (self.below(2) == 0).then_some(Duration::from_secs(9)),
+            held: (self.below(2) == 0).then_some((Duration::from_secs(9), LeaseDate(7))),
         })
     }
 
