@@ -288,6 +288,7 @@ impl<O: Observer> Engine<O> {
     /// The driver calls it on every core.
     pub fn on_linked_from(&mut self, sender: NodeCore) {
         self.settle();
+        self.data.renewal_conditions().on_linked_from(self.now.monotonic, sender);
         self.handle_data_event(data::Event::LinkedFrom(sender));
         self.route_data_effects();
         self.enqueue(session::Event::LinkedFrom(sender));

@@ -331,7 +331,9 @@ pub(crate) fn set_allowed_cpus(cpus: &[usize]) -> io::Result<()> {
 pub(crate) struct ClosedPeer {
     /// The time since its last data arrived.
     pub(crate) silence: Duration,
-    /// The part of that time before the close. A reset has no time of its own, and counts as new.
+    /// Whether it has been sent anything in that time.
+    pub(crate) has_response: bool,
+    /// The part of that time before the close, unless it has a response. A reset has no time of its own, and counts as new.
     pub(crate) open_for: Duration,
 }
 
@@ -354,10 +356,11 @@ pub(crate) fn closed_peer(fd: RawFd) -> Option<ClosedPeer> {
     })
     .ok()?;
     let silence = Duration::from_millis(info.tcpi_last_data_recv.into());
-    // The FIN is the last segment with an acknowledgement.
+    let has_response = info.tcpi_last_data_sent < info.tcpi_last_data_recv;
+    // Without a response, the FIN is the last segment with an acknowledgement.
     let closed_ms = if info.tcpi_state == RESET { 0 } else { info.tcpi_last_ack_recv };
     let open_for = silence.saturating_sub(Duration::from_millis(closed_ms.into()));
-    (info.tcpi_state != ESTABLISHED).then_some(ClosedPeer { silence, open_for })
+    (info.tcpi_state != ESTABLISHED).then_some(ClosedPeer { silence, has_response, open_for })
 }
 
 /// The CPUs on which this thread may run.

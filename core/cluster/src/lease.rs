@@ -55,6 +55,8 @@ pub struct SlotDates {
     pub latest: LeaseDate,
     /// The latest date of any lease that has ended.
     pub ended: LeaseDate,
+    /// No such lease was written in this many seconds.
+    pub ended_age_s: u64,
 }
 
 /// How long a lease lasts without a renewal.
@@ -219,6 +221,8 @@ pub struct ReplicatedLease {
     pub earlier: Vec<HeartbeatDigest>,
     /// The time until it becomes unhealthy or is removed.
     pub left: TimeLeft,
-    /// If an isolated node has held its latest write: the age of that, and the latest date before the held writes.
-    pub held: Option<(Duration, LeaseDate)>,
+    /// The least age of its latest write.
+    pub age: Duration,
+    /// If an isolated node has held that write, the latest date before the held ones.
+    pub held_over: Option<LeaseDate>,
 }

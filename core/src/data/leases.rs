@@ -38,9 +38,13 @@ impl Data {
     }
 
     /// Loads the latest date of each slot from the journal. It becomes the date of all leases in that slot.
-    pub fn recover_lease_dates(&mut self, dates: impl IntoIterator<Item = (u64, KnownDate)>) {
+    pub fn recover_lease_dates(
+        &mut self,
+        now: Now,
+        dates: impl IntoIterator<Item = (u64, KnownDate)>,
+    ) {
         for (slot_start, date) in dates {
-            self.state.leases.dates.restore(slot_start, date);
+            self.state.leases.dates.restore(now, slot_start, date);
             self.state.journal.restore_lease_date(slot_start, date);
         }
     }

@@ -130,7 +130,6 @@ impl<'a> Replicator<'a> {
                 report_again(&mut self.writer(), now.monotonic, session, out);
             }
             Event::LinkedFrom(sender) => {
-                self.state.leases.conditions.lost_at = Some(now.monotonic);
                 let slots = resend::slots_of_link(&self.cluster.table, sender);
                 self.repairs().on_linked(sender.node, slots, out);
             }
@@ -413,6 +412,7 @@ impl<'a> Replicator<'a> {
                 conditions.outage_end = Some((now.monotonic, state.retention.return_grace()));
             } else if previous.sessions().iter().any(|it| !cluster.table.sessions().contains(it)) {
                 conditions.lost_at = Some(now.monotonic);
+                conditions.linked.retain(|it| cluster.table.node(it.node).is_some());
             }
         }
         self.apply_table(now, Some(&previous), out);
@@ -487,7 +487,7 @@ impl<'a> Replicator<'a> {
             if !cluster.is_local(slot) || !cluster.is_complete_owner(slot) {
                 continue;
             }
-            let (row, date) = (cluster.table.row(slot), dates.export(start).latest);
+            let (row, date) = (cluster.table.row(slot), dates.known(start).date);
             for session in cluster.table.sessions() {
                 if row.holders().all(|node| node != session.node) {
                     by_session

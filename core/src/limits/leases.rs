@@ -16,7 +16,7 @@ pub const LEASE_LINK_SILENCE_MAX: Duration = Duration::from_secs(2);
 /// How often an owner announces its latest dates to the session nodes that do not replicate their slots.
 pub const LEASE_ANNOUNCEMENT_INTERVAL: Duration = Duration::from_secs(1);
 /// How often, and for how long, a Nacos 1 SDK is asked for a full heartbeat, which shows a lost registration.
-pub const LEASE_DESCRIPTION_PERIOD_AND_WINDOW_MS: (u64, u64) = (15_000, 6_000);
+pub const LEASE_DESCRIPTION_PERIOD_AND_WINDOW_MS: (u64, u64) = (15_000, 5_500);
 /// A node with a copy answers heartbeats itself for this long after the owner has answered a call in time.
 pub const LEASE_PREDICTION_TIME: Duration = Duration::from_secs(5);
 /// Maximum number of values that an instance remembers between two full heartbeats. Beyond it, the next one changes nothing.

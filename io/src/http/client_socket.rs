@@ -29,7 +29,8 @@ impl ClientSocket {
         self.fd.and_then(sys::closed_peer).is_some_and(|peer| {
             // The close of TLS is data, which hides when the request has arrived.
             let waited = if self.is_tls { peer.silence } else { peer.open_for };
-            waited >= WAIT_MIN || peer.silence >= limits::STALL_THRESHOLD
+            // A client that pipelines has its request wait behind the earlier ones.
+            waited >= WAIT_MIN && !peer.has_response || peer.silence >= limits::STALL_THRESHOLD
         })
     }
 }

@@ -233,20 +233,29 @@ fn a_change_is_refused_only_if_its_client_has_closed_during_a_stall() {
 }
 
 #[test]
-fn a_client_that_closes_after_a_wait_has_given_up() {
+fn a_client_that_closes_after_a_wait_without_a_response_has_given_up() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address");
-    let mut client = std::net::TcpStream::connect(address).expect("a connection");
-    let (mut served, _) = listener.accept().expect("a connection");
-    let socket = ClientSocket::new(std::os::fd::AsFd::as_fd(&served), false);
+    for gets_response in [false, true] {
+        let mut client = std::net::TcpStream::connect(address).expect("a connection");
+        let (mut served, _) = listener.accept().expect("a connection");
+        let socket = ClientSocket::new(std::os::fd::AsFd::as_fd(&served), false);
+        let started = std::time::Instant::now();
 
-    client.write_all(b"DELETE /b HTTP/1.1\r\n\r\n").expect("room in the socket");
-    std::thread::sleep(Duration::from_millis(100));
-    assert!(!socket.has_given_up());
-    drop(client);
+        client.write_all(b"DELETE /b HTTP/1.1\r\n\r\n").expect("room in the socket");
+        std::thread::sleep(Duration::from_millis(100));
+        assert!(!socket.has_given_up());
+        if gets_response {
+            served.write_all(b"an earlier response").expect("room in the socket");
+        }
+        client.shutdown(Shutdown::Write).expect("a half close");
 
-    read_all(&mut served);
-    assert!(socket.has_given_up());
+        read_all(&mut served);
+        let has_given_up = socket.has_given_up();
+        if started.elapsed() < rollcall_cluster::limits::STALL_THRESHOLD / 2 || !gets_response {
+            assert_eq!(has_given_up, !gets_response);
+        }
+    }
 }
 
 #[test]

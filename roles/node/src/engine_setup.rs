@@ -107,7 +107,7 @@ impl EngineSetup {
         let services = recovered.replayed.services;
         let now = Clock::monotonic();
         data.recover(now, self.return_grace, services);
-        data.recover_lease_dates(recovered.replayed.lease_dates);
+        data.recover_lease_dates(Clock::now(), recovered.replayed.lease_dates);
         if self.session_options.is_cluster_node {
             data.recover_removals(now, seed, recovered.replayed.removed);
         }

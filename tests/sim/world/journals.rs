@@ -149,6 +149,7 @@ impl SimWorld {
         data.recover(now.monotonic, grace, services);
         let is_local = |start: u64| self.scenario.slots.slot_of(start).core(cores) == core;
         data.recover_lease_dates(
+            now,
             saved.lease_dates.extract_if(.., |&mut (start, _)| is_local(start)),
         );
         if !self.scenario.is_standalone {

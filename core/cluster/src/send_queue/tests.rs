@@ -295,7 +295,8 @@ fn merged_entries_have_the_latest_dates_of_leases() {
     let dated = |after, to, (latest, ended)| {
         let mut payload = entries(after, to, &[]);
         if let PeerPayload::ToReplica(ToReplica::Entries { lease_dates, .. }) = &mut payload {
-            *lease_dates = SlotDates { latest: LeaseDate(latest), ended: LeaseDate(ended) };
+            let (latest, ended) = (LeaseDate(latest), LeaseDate(ended));
+            *lease_dates = SlotDates { latest, ended, ended_age_s: 0 };
         }
         payload
     };

@@ -97,8 +97,10 @@ impl WaitingMessage {
             ) => {
                 merged.add_entries(entries, size);
                 *position = *to;
-                dates.latest = dates.latest.max(lease_dates.latest);
-                dates.ended = dates.ended.max(lease_dates.ended);
+                // A repair has no dates.
+                if lease_dates.latest >= dates.latest {
+                    *dates = *lease_dates;
+                }
             }
             _ => {}
         }

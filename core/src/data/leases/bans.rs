@@ -88,7 +88,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
         for found in self.leases_of(services) {
             let lease = (&found.key.0, &*found.claim, self.state.leases.caller_of(&found.key));
             if let Some(cause) = cause_of(&self.state.leases.bans, lease) {
-                self.end(&found, self.date_of(&found), cause);
+                self.end(&found, self.written(&found), cause);
             }
         }
     }

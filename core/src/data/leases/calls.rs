@@ -43,7 +43,7 @@ impl Write<'_> {
         let margin = limits::LEASE_LAG_MIN * u32::from(self.call.action == LeaseAction::End);
         match self.standing {
             Standing::Held { held_for, .. } => WrittenAt::before(now + margin, held_for),
-            _ => WrittenAt::before(now, Duration::ZERO),
+            _ => WrittenAt::before(now, self.age()),
         }
     }
 
@@ -103,14 +103,13 @@ impl<T: Topology> LeaseWriter<'_, T> {
             }
             found => found,
         };
-        let (now, slot_start) = (self.now.monotonic, self.topology.slot_start(&call.service));
+        let now = self.now.monotonic;
         let known = found.as_ref().and_then(|it| self.state.leases.get(&it.key));
         let held_over = known.and_then(|it| it.held_over).filter(|_| write.is_held());
-        let date_of = |it| held_over.unwrap_or_else(|| self.date_of(it));
-        let listed = found.as_ref().map(|it| (date_of(it), known.map(|it| it.written_at)));
+        let listed = found.as_ref().map(|it| self.written(it));
+        let listed = listed.map(|(date, at)| (held_over.unwrap_or(date), at));
         let ended = found.as_ref().is_none_or(|it| it.key != key).then(|| self.tombstone_of(&key));
         let (date, written_at) = listed.max(ended).unwrap_or_default();
-        let recovered = self.state.leases.dates.recovered_age(self.now.wall_ms, slot_start, date);
         let lease = found.as_ref().and_then(|found| self.state.leases.get_mut(&found.key));
         let is_overtaken = held_over.is_some() && Some(write.written_at(now)) < written_at;
         if !write.follows(date) || is_overtaken {
@@ -119,8 +118,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
             if let Some(lease) = lease.filter(|it| it.is_healthy && is_registration) {
                 lease.extend_to(now + first_timeout(lease.timers, true) - write.age());
             }
-            let age = written_at.map_or(Duration::ZERO, |at| at.age(now));
-            return LeaseOutcome::Stale(if held_over.is_some() { age } else { age.max(recovered) });
+            return LeaseOutcome::Stale(written_at.map_or(Duration::ZERO, |at| at.age(now)));
         }
         // A request may have reached this owner later than the node that has expired the lease.
         let silence = write.age().saturating_sub(limits::LEASE_LAG_MIN);
@@ -142,7 +140,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
             }
             (_, LeaseAction::End, found) => self.deregister(write, found, next, out),
             (_, LeaseAction::Expire, Some(found)) if !was_renewed => {
-                self.end(&found, self.date_of(&found), Cause::HeartbeatTimeout);
+                self.end(&found, self.written(&found), Cause::HeartbeatTimeout);
                 LeaseOutcome::Ended
             }
             _ => LeaseOutcome::Unknown,
@@ -167,11 +165,12 @@ impl<T: Topology> LeaseWriter<'_, T> {
         let timeout = first_timeout(terms.timers, terms.is_healthy);
         // The renewals of a stored write may have gone to other nodes.
         let left = timeout.saturating_sub(age).max(timeout.min(ClientTimes::LEASE.grace));
+        let written_at = write.written_at(now.monotonic);
         let mut lease = Lease {
             caller: Some(call.caller.clone()),
             deadline: now.monotonic + left,
             renewed_at: Some(now.monotonic - age),
-            written_at: write.written_at(now.monotonic),
+            written_at,
             held_over: write.is_held().then_some(replaced),
             charged_bytes: Self::charge_for(service, &claim),
             ..Lease::new(now.monotonic, call.id.clone(), terms.timers, terms.is_healthy)
@@ -194,7 +193,9 @@ impl<T: Topology> LeaseWriter<'_, T> {
         self.state.leases.serve(&key, lease);
         self.list(service, claim, Cause::Registered);
         match previous {
-            Some(found) if found.key != key => self.end(&found, date, Cause::Replaced),
+            Some(found) if found.key != key => {
+                self.end(&found, (date, Some(written_at)), Cause::Replaced)
+            }
             Some(it) if it.claim.register_id != call.id => self.unlist(&it, Cause::Replaced),
             _ => {}
         }
@@ -260,13 +261,14 @@ impl<T: Topology> LeaseWriter<'_, T> {
         out: &mut Vec<Effect>,
     ) -> LeaseOutcome {
         let (now, service, key) = (self.now, &call.service, key_of(&call.service, &call.id));
+        let written = (date, Some(write.written_at(now.monotonic)));
         if let Some(found) = &found {
-            self.end(found, date, Cause::Deregistered);
+            self.end(found, written, Cause::Deregistered);
         }
         if found.as_ref().is_none_or(|found| found.key != key) {
             self.topology.mark_dirty(service, None);
         }
-        self.leave_tombstone(key, (date, Some(write.written_at(now.monotonic))), None);
+        self.leave_tombstone(key, written, None);
         self.record_date(self.topology.slot_start(service), date);
         // It also ends the grace period of a gRPC connection that had the same instance, and the overrides.
         let id = found.as_ref().map_or(&call.id, |found| &found.claim.register_id);

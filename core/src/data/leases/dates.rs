@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rollcall_cluster::lease::{LeaseDate, SlotDates};
-use rollcall_protocol::machine::Instant;
+use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::memory;
 use rollcall_protocol::support::budget::RemovalAllowance;
 
@@ -18,25 +18,30 @@ use crate::limits;
 #[derive(Clone, Copy, Debug, Default)]
 struct SlotState {
     latest: KnownDate,
-    /// The latest date when this owner has recovered the slot. It stands for the dates that the copies lacked.
-    recovered: KnownDate,
-    /// The latest date of any lease that has ended.
-    ended: LeaseDate,
+    /// The latest write of any lease that has ended.
+    ended: Written,
     /// The same for those that have no tombstone here.
-    floor: LeaseDate,
+    floor: Written,
     /// The floor once the older generation of tombstones is forgotten.
-    next_floor: LeaseDate,
+    next_floor: Written,
 }
 
-/// The date of a lease that has ended, and the time of its deregistration, if that is known.
-pub(super) type Tombstone = (LeaseDate, Option<WrittenAt>);
+/// The date of a write, and its time. For several writes, it has the latest of each.
+pub(super) type Written = (LeaseDate, Option<WrittenAt>);
+
+/// The end of a lease, and the values that its client may still describe.
+type Tombstone = (Written, EarlierValues);
+
+fn join(one: Written, other: Written) -> Written {
+    (one.0.max(other.0), one.1.max(other.1))
+}
 
 /// The dates that no claim carries.
 #[derive(Debug, Default)]
 pub(in crate::data) struct LeaseDates {
     slots: BTreeMap<u64, SlotState>,
     /// The current generation and the older one, each with its size in bytes.
-    tombstones: [(BTreeMap<TableKey, (Tombstone, EarlierValues)>, usize); 2],
+    tombstones: [(BTreeMap<TableKey, Tombstone>, usize); 2],
     forgets_at: Option<Instant>,
     pub(super) allowance: RemovalAllowance,
     /// The slots whose latest date some session nodes have not received.
@@ -45,43 +50,40 @@ pub(in crate::data) struct LeaseDates {
 }
 
 impl LeaseDates {
+    fn slot(&self, slot_start: u64) -> SlotState {
+        self.slots.get(&slot_start).copied().unwrap_or_default()
+    }
+
     pub(in crate::data) fn known(&self, slot_start: u64) -> KnownDate {
-        self.slots.get(&slot_start).map(|it| it.latest).unwrap_or_default()
+        self.slot(slot_start).latest
     }
 
     /// What a replica needs.
-    pub(in crate::data) fn export(&self, slot_start: u64) -> SlotDates {
-        let slot = self.slots.get(&slot_start).copied().unwrap_or_default();
-        SlotDates { latest: slot.latest.date, ended: slot.ended }
+    pub(in crate::data) fn export(&self, now: Instant, slot_start: u64) -> SlotDates {
+        let SlotState { latest, ended: (ended, at), .. } = self.slot(slot_start);
+        let ended_age_s = at.map_or(0, |at| at.age(now).as_secs());
+        SlotDates { latest: latest.date, ended, ended_age_s }
     }
 
     /// Takes the owner's dates.
-    pub(in crate::data) fn import(&mut self, now_ms: u64, slot_start: u64, dates: SlotDates) {
-        if dates != SlotDates::default() {
-            let slot = self.slots.entry(slot_start).or_default();
-            slot.latest.raise(now_ms, dates.latest);
-            slot.ended = slot.ended.max(dates.ended);
-            slot.floor = slot.ended;
-        }
+    pub(in crate::data) fn import(&mut self, now: Now, slot_start: u64, dates: SlotDates) {
+        let at = WrittenAt::before(now.monotonic, Duration::from_secs(dates.ended_age_s));
+        let latest = KnownDate { date: dates.latest, since_ms: now.wall_ms };
+        self.raise_floor(slot_start, latest, dates.ended, at);
     }
 
     /// Takes a date up to which any lease may have been written.
-    pub(super) fn restore(&mut self, slot_start: u64, KnownDate { date, since_ms }: KnownDate) {
-        self.import(since_ms, slot_start, SlotDates { latest: date, ended: date });
+    pub(super) fn restore(&mut self, now: Now, slot_start: u64, known: KnownDate) {
+        self.raise_floor(slot_start, known, known.date, WrittenAt::of(now, known));
     }
 
-    /// Ends a takeover.
-    pub(super) fn on_serving(&mut self, slot_start: u64, is_recovery: bool) {
-        if let Some(slot) = self.slots.get_mut(&slot_start) {
-            slot.recovered = if is_recovery { slot.latest } else { slot.recovered };
-            self.unannounced.insert(slot_start);
+    fn raise_floor(&mut self, slot_start: u64, latest: KnownDate, ended: LeaseDate, at: WrittenAt) {
+        if latest.date > LeaseDate::LOWEST {
+            let slot = self.slots.entry(slot_start).or_default();
+            slot.latest.raise(latest.since_ms, latest.date);
+            slot.ended = join(slot.ended, (ended, (ended > LeaseDate::LOWEST).then_some(at)));
+            slot.floor = slot.ended;
         }
-    }
-
-    /// How long the copies from which this owner has recovered a slot have had a date, if they had it.
-    pub(super) fn recovered_age(&self, now_ms: u64, slot_start: u64, date: LeaseDate) -> Duration {
-        let known = self.slots.get(&slot_start).map(|it| it.recovered).filter(|it| date <= it.date);
-        Duration::from_millis(known.map_or(0, |it| now_ms.saturating_sub(it.since_ms)))
     }
 
     pub(in crate::data) fn remove(&mut self, slot_start: u64) {
@@ -94,27 +96,21 @@ impl LeaseDates {
     }
 
     /// The tombstone of a lease that has no claim, or the floor.
-    pub(super) fn of_unknown(&self, slot_start: u64, key: &TableKey) -> Tombstone {
-        let floor = self.slots.get(&slot_start).map(|it| (it.floor, None));
-        floor.max(self.ended(key).map(|it| it.0)).unwrap_or_default()
+    pub(super) fn of_unknown(&self, slot_start: u64, key: &TableKey) -> Written {
+        let floor = self.slot(slot_start).floor;
+        let own = self.ended(key).map(|it| it.0).unwrap_or_default();
+        if own.0 > floor.0 { own } else { join(own, floor) }
     }
 
-    /// The tombstone of a lease, and the values that its client may still describe.
-    pub(super) fn ended(&self, key: &TableKey) -> Option<&(Tombstone, EarlierValues)> {
+    pub(super) fn ended(&self, key: &TableKey) -> Option<&Tombstone> {
         self.tombstones.iter().filter_map(|(dates, _)| dates.get(key)).max_by_key(|it| it.0)
     }
 
     /// Leaves the tombstone of a lease.
-    pub(super) fn on_ended(
-        &mut self,
-        now: Instant,
-        slot_start: u64,
-        key: TableKey,
-        it: (Tombstone, EarlierValues),
-    ) {
+    pub(super) fn on_ended(&mut self, now: Instant, slot_start: u64, key: TableKey, it: Tombstone) {
         let (slot, (dates, bytes)) =
             (self.slots.entry(slot_start).or_default(), &mut self.tombstones[0]);
-        slot.ended = slot.ended.max(it.0.0);
+        slot.ended = join(slot.ended, it.0);
         let size = memory::REMOVAL_BYTES + key.0.len() + key.1.0.text_bytes();
         *bytes += dates.insert(key, it).map_or(size, |_| 0);
         let is_full =
@@ -130,7 +126,7 @@ impl LeaseDates {
             self.tombstones[1] = std::mem::take(&mut self.tombstones[0]);
             self.forgets_at = (self.bytes() > 0).then(|| now + limits::TOMBSTONE_TTL / 2);
             for slot in self.slots.values_mut() {
-                slot.floor = slot.floor.max(std::mem::replace(&mut slot.next_floor, slot.ended));
+                slot.floor = join(slot.floor, std::mem::replace(&mut slot.next_floor, slot.ended));
             }
         }
     }

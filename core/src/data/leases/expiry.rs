@@ -1,10 +1,11 @@
 //! Marks and removes silent leases, by the rule of [`crate::expiry`].
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rollcall_cluster::history::Cause;
 use rollcall_protocol::machine::Instant;
-use rollcall_protocol::model::names::NodeId;
+use rollcall_protocol::model::names::{NodeCore, NodeId};
 
 use super::table::{Lease, TableKey};
 use super::writer::LeaseWriter;
@@ -27,6 +28,8 @@ pub(crate) struct RenewalConditions {
     silent: (Vec<NodeId>, Instant),
     /// When a node or a link that may have carried renewals was last lost. The node can be this one.
     pub(in crate::data) lost_at: Option<Instant>,
+    /// The cores of members whose links have reached this node. A first link has lost nothing.
+    pub(in crate::data) linked: BTreeSet<NodeCore>,
     /// Several lost session nodes may be running. Each takes its first renewal of a provider for a registration, and confirms it.
     pub(crate) may_be_split: bool,
     /// When the first session node returned, and the least time that clients have from then on.
@@ -38,6 +41,10 @@ impl RenewalConditions {
     pub(crate) fn on_stall(&mut self, now: Instant) {
         let grace = self.outage_end.map(|(at, grace)| grace.saturating_sub(now.since(at)));
         self.outage_end = Some((now, grace.unwrap_or_default()));
+    }
+
+    pub(crate) fn on_linked_from(&mut self, now: Instant, sender: NodeCore) {
+        self.lost_at = if self.linked.insert(sender) { self.lost_at } else { Some(now) };
     }
 
     pub(crate) fn set_unreachable(&mut self, now: Instant, nodes: &[NodeId]) {
@@ -132,7 +139,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
         }
         match conditions.unhealthy_time(lease) {
             _ if now < conditions.due_at(lease.deadline) => {}
-            Duration::ZERO => self.end(&found, self.date_of(&found), Cause::HeartbeatTimeout),
+            Duration::ZERO => self.end(&found, self.written(&found), Cause::HeartbeatTimeout),
             left => {
                 (lease.deadline, lease.is_healthy) = (lease.deadline + left, false);
                 self.list(&key.0, with_health(&found.claim, false), Cause::HeartbeatTimeout);

@@ -19,12 +19,12 @@ use crate::leases::{
 use crate::limits::{self, ClientTimes};
 
 impl Lease {
-    /// The response to a heartbeat. Each period of the lease's life but the first starts with a request for a full one. An SDK has one
-    /// switch for all its instances, so another one may send that. The requests therefore go on, whatever has arrived.
+    /// The response to a heartbeat. Around the end of each period of the lease's life, it asks for a full one. An SDK has one switch
+    /// for all its instances, so another one may send that. The requests therefore go on, whatever has arrived.
     fn renewed(&self, now_ms: u64, claim: &Publisher) -> LeaseOutcome {
-        let (interval_ms, age_ms) =
-            (self.timers.interval_ms, now_ms.abs_diff(claim.registered.wall_ms()));
         let (period_ms, window_ms) = limits::LEASE_DESCRIPTION_PERIOD_AND_WINDOW_MS;
+        let interval_ms = self.timers.interval_ms;
+        let age_ms = now_ms.abs_diff(claim.registered.wall_ms()) + window_ms / 2;
         let wants_full =
             age_ms >= period_ms && age_ms % period_ms < window_ms.max(interval_ms.into());
         LeaseOutcome::Renewed { interval_ms, wants_full }
@@ -84,7 +84,7 @@ impl<T: Topology> LeaseWriter<'_, T> {
         let Some(terms) = lost.filter(|it| it.boxes != found.claim.boxes) else {
             return renewed;
         };
-        let dates = [self.date_of(&found), self.latest_date(&call.service).next()];
+        let dates = [self.written(&found).0, self.latest_date(&call.service).next()];
         let written = write.follows(dates[0]).then(|| self.put(write, &terms, Some(found), dates));
         written.and_then(Result::ok).unwrap_or(renewed)
     }
@@ -113,10 +113,12 @@ impl<T: Topology> LeaseWriter<'_, T> {
     /// Makes a restored claim a lease again. A client that had to register would undo what a script has changed.
     fn adopt_restored(&mut self, call: &LeaseCall, found: &Found) -> Arc<Publisher> {
         let (service, restored) = (&found.key.0, &*found.claim);
-        let (date, sent_ms) = (self.date_of(found), restored.precedence.timestamp.cast_unsigned());
+        let ((date, at), sent_ms) =
+            (self.written(found), restored.precedence.timestamp.cast_unsigned());
         let (call, terms) = (call.about(restored), terms_of(restored));
         let mut claim = claim_for(&call, &terms, Some(restored), date, sent_ms);
         let mut lease = Lease::of_claim(self.now.monotonic, restored);
+        lease.written_at = at.unwrap_or(lease.written_at);
         claim.registered = lease.descriptions.stored_in(claim.registered);
         lease.charged_bytes = Self::charge_for(service, &claim);
         self.state.leases.inherit(&found.key, &claim, lease);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rollcall_cluster::admission::connections::{Admission, AdmissionError, SharedPermit};
 use rollcall_cluster::deadlines::TimeLeft;
 use rollcall_cluster::lease::{LeaseCall, LeaseDate, LeaseTimers, ReplicatedLease};
-use rollcall_protocol::machine::{Instant, earliest};
+use rollcall_protocol::machine::{Instant, Now, earliest};
 use rollcall_protocol::model::names::{DataInfoId, RegisterId};
 use rollcall_protocol::model::publisher::Publisher;
 use rollcall_protocol::nacos::placeholder;
@@ -21,26 +21,27 @@ use super::descriptions::Descriptions;
 use super::expiry::RenewalConditions;
 use crate::access::Caller;
 use crate::access::cut_offs::LeaseClientId;
-use crate::leases::{LeaseKey, first_timeout, has_login_of, terms_of};
+use crate::leases::{KnownDate, LeaseKey, first_timeout, has_login_of, terms_of};
 use crate::limits;
 
 pub(in crate::data) type TableKey = (DataInfoId, LeaseKey);
 
-/// The latest time at which a write can have been read, in milliseconds of this core's clock. That may be before its start.
+/// The latest time at which a write can have been read, in nanoseconds of this core's clock. That may be before its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct WrittenAt(i128);
 
 impl WrittenAt {
     pub(super) fn before(now: Instant, age: Duration) -> Self {
-        Self(
-            now.since(Instant::default()).as_millis().cast_signed() - age.as_millis().cast_signed(),
-        )
+        Self(i128::from(now.0) - age.as_nanos().cast_signed())
+    }
+
+    /// When a date has reached the node that reports it.
+    pub(super) fn of(now: Now, KnownDate { since_ms, .. }: KnownDate) -> Self {
+        Self::before(now.monotonic, Duration::from_millis(now.wall_ms.saturating_sub(since_ms)))
     }
 
     pub(super) fn age(self, now: Instant) -> Duration {
-        Duration::from_millis(
-            (Self::before(now, Duration::ZERO).0 - self.0).try_into().unwrap_or(0),
-        )
+        Duration::from_nanos((i128::from(now.0) - self.0).try_into().unwrap_or(0))
     }
 }
 
@@ -102,11 +103,11 @@ impl Lease {
         id: &RegisterId,
         sent: ReplicatedLease,
     ) -> Self {
-        let ReplicatedLease { caller, timers, is_healthy, earlier, left, held } = sent;
+        let ReplicatedLease { caller, timers, is_healthy, earlier, left, age, held_over } = sent;
         let (deadline, descriptions) = (left.deadline(now), Descriptions::after(earlier));
-        let written_at = WrittenAt::before(now, held.unwrap_or_default().0);
+        let written_at = WrittenAt::before(now, age);
         let lease = Self::new(now, id.clone(), timers, is_healthy);
-        Self { caller, deadline, descriptions, written_at, held_over: held.map(|it| it.1), ..lease }
+        Self { caller, deadline, descriptions, written_at, held_over, ..lease }
     }
 
     /// What a replica needs beside the claim.
@@ -114,8 +115,7 @@ impl Lease {
         let (caller, earlier) = (self.caller.clone(), self.descriptions.earlier.clone());
         let Self { timers, is_healthy, deadline, held_over, written_at, .. } = *self;
         let (left, age) = (TimeLeft::until(deadline, now), written_at.age(now));
-        let held = held_over.map(|date| (age, date));
-        ReplicatedLease { caller, timers, is_healthy, earlier, left, held }
+        ReplicatedLease { caller, timers, is_healthy, earlier, left, age, held_over }
     }
 
     pub(super) fn extend_to(&mut self, deadline: Instant) {

@@ -11,7 +11,7 @@ use rollcall_protocol::model::version::DatumVersion;
 
 use super::bans::Bans;
 use super::calls::Write;
-use super::table::Lease;
+use super::table::{Lease, WrittenAt};
 use super::writer::{Found, LeaseWriter};
 use crate::data::Effect;
 use crate::data::topology::Topology;
@@ -49,34 +49,35 @@ impl<T: Topology> LeaseWriter<'_, T> {
         succession: Succession,
         reported: KnownDate,
     ) {
-        let dates = self.state.leases.dates.export(slot_start);
+        let dates = self.state.leases.dates.export(self.now.monotonic, slot_start);
         // The lists of a newer copy show neither its renewals nor its tombstones.
         let unseen = if reported.date > dates.latest { reported } else { KnownDate::default() };
-        self.state.leases.dates.import(self.now.wall_ms, slot_start, dates);
-        self.state.leases.dates.restore(slot_start, unseen);
-        let mut latest = unseen.date;
-        for found in self.leases_of(services) {
-            let (service, date) = (&found.key.0, self.date_of(&found));
-            latest = latest.max(date);
+        self.state.leases.dates.import(self.now, slot_start, dates);
+        self.state.leases.dates.restore(self.now, slot_start, unseen);
+        let (leases, mut latest) =
+            (self.leases_of(services), self.state.leases.dates.known(slot_start));
+        leases.iter().for_each(|it| latest.raise(self.now.wall_ms, self.written(it).0));
+        for found in leases {
+            let (service, date) = (&found.key.0, self.written(&found).0);
             if succession == Succession::Recovery && self.is_outdated(&found) {
                 self.state.leases.on_claim_removed(service, &found.claim.register_id);
                 self.unlist(&found, Cause::Resync);
                 continue;
             }
-            self.resume(&found, succession, date.max(unseen.date) <= dates.latest);
+            self.resume(&found, succession, date.max(unseen.date) <= dates.latest, latest);
             if date < unseen.date {
                 self.list(service, found.claim.restamped(unseen.date.0), Cause::Resync);
             }
         }
         self.end_in(services, Bans::cause);
-        if latest > dates.latest {
-            self.record_date(slot_start, latest);
+        if latest.date > LeaseDate::LOWEST {
+            self.record_date(slot_start, latest.date);
         }
-        self.state.leases.dates.on_serving(slot_start, succession == Succession::Recovery);
     }
 
-    /// Starts the timer of an inherited claim. If it `is_seen`, this copy had its latest write.
-    fn resume(&mut self, Found { key, claim }: &Found, succession: Succession, is_seen: bool) {
+    /// Starts the timer of an inherited claim. Unless it `is_seen`, this copy may lack its latest write, which precedes `latest`.
+    fn resume(&mut self, found: &Found, succession: Succession, is_seen: bool, latest: KnownDate) {
+        let (Found { key, claim }, at) = (found, WrittenAt::of(self.now, latest));
         let (now, id) = (self.now.monotonic, &claim.register_id);
         let known = self.state.leases.get(key).filter(|lease| lease.id == *id);
         let mut lease = match known.filter(|_| succession != Succession::Recovery) {
@@ -84,9 +85,8 @@ impl<T: Topology> LeaseWriter<'_, T> {
             None => Lease::of_claim(now, claim),
         };
         lease.caller = known.and_then(|it| it.caller.clone());
-        if let Some(known) = known.filter(|_| is_seen) {
-            (lease.written_at, lease.held_over) = (known.written_at, known.held_over);
-        }
+        (lease.written_at, lease.held_over) =
+            known.filter(|_| is_seen).map_or((at, None), |it| (it.written_at, it.held_over));
         let has_grace = succession != Succession::Handover && lease.is_healthy;
         let least =
             if has_grace { ClientTimes::LEASE.grace } else { limits::GRACE_AFTER_TAKEOVER_MIN };

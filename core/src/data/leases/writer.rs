@@ -11,7 +11,7 @@ use rollcall_protocol::model::memory::SERVICE_BYTES;
 use rollcall_protocol::model::names::{DataInfoId, RegisterId};
 use rollcall_protocol::model::publisher::Publisher;
 
-use super::dates::Tombstone;
+use super::dates::Written;
 use super::table::{TableKey, key_of};
 use crate::data::topology::Topology;
 use crate::data::{ShardState, ShardWriter};
@@ -70,11 +70,13 @@ impl<T: Topology> LeaseWriter<'_, T> {
             .collect()
     }
 
-    pub(super) fn date_of(&self, found: &Found) -> LeaseDate {
-        LeaseDate::of(&found.claim).unwrap_or_else(|| self.tombstone_of(&found.key).0)
+    /// The latest write of a lease. A restored claim has the floor.
+    pub(super) fn written(&self, Found { key, claim }: &Found) -> Written {
+        let at = || self.state.leases.get(key).map(|it| it.written_at);
+        LeaseDate::of(claim).map_or_else(|| self.tombstone_of(key), |date| (date, at()))
     }
 
-    pub(super) fn tombstone_of(&self, key: &TableKey) -> Tombstone {
+    pub(super) fn tombstone_of(&self, key: &TableKey) -> Written {
         self.state.leases.dates.of_unknown(self.topology.slot_start(&key.0), key)
     }
 
@@ -92,14 +94,14 @@ impl<T: Topology> LeaseWriter<'_, T> {
         }
     }
 
-    pub(super) fn leave_tombstone(&mut self, key: TableKey, it: Tombstone, found: Option<&Found>) {
+    pub(super) fn leave_tombstone(&mut self, key: TableKey, it: Written, found: Option<&Found>) {
         let earlier = self.take_descriptions(&key, found, None).earlier;
         let slot_start = self.topology.slot_start(&key.0);
         self.state.leases.dates.on_ended(self.now.monotonic, slot_start, key, (it, earlier));
     }
 
-    pub(super) fn end(&mut self, found: &Found, date: LeaseDate, cause: Cause) {
-        self.leave_tombstone(found.key.clone(), (date, None), Some(found));
+    pub(super) fn end(&mut self, found: &Found, written: Written, cause: Cause) {
+        self.leave_tombstone(found.key.clone(), written, Some(found));
         self.state.leases.remove(&found.key);
         self.unlist(found, cause);
     }

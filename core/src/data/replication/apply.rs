@@ -113,7 +113,7 @@ impl<'a> ReplicaWriter<'a> {
     /// Takes the dates that go with the owner's changes. In the journal, they must follow those.
     #[inline]
     pub(super) fn apply_lease_dates(&mut self, now: Now, slot_start: u64, dates: SlotDates) {
-        self.state.leases.dates.import(now.wall_ms, slot_start, dates);
+        self.state.leases.dates.import(now, slot_start, dates);
         self.state.journal.raise_lease_date(now.wall_ms, slot_start, dates.latest);
     }
 

@@ -119,7 +119,7 @@ impl<'a> StreamSender<'a> {
             entries.push(entry);
         }
         let hints = self.history.take_for_replicas(&entries);
-        let lease_dates = self.leases.dates.export(self.cluster.start_of(slot));
+        let lease_dates = self.leases.dates.export(self.now, self.cluster.start_of(slot));
         let mut in_full = SmallVec::<ReplicaStream, 4>::new();
         for stream in streams {
             if !hints.is_empty() {
@@ -276,7 +276,7 @@ impl<'a> StreamSender<'a> {
                 number,
                 entries,
                 through,
-                lease_dates: self.leases.dates.export(self.cluster.start_of(slot)),
+                lease_dates: self.leases.dates.export(self.now, self.cluster.start_of(slot)),
             });
             out.push(self.cluster.to_peer(stream.node, slot, epoch, content));
         }

@@ -144,7 +144,7 @@ impl JournaledShard {
         let floor = replayed.highest;
         let mut data = Data::new(Seed(1), floor, Journal::new(options, existing, floor));
         data.recover(now.monotonic, limits::RESTART_GRACE, replayed.services);
-        data.recover_lease_dates(replayed.lease_dates);
+        data.recover_lease_dates(now, replayed.lease_dates);
         let mut node = Self {
             data,
             now,

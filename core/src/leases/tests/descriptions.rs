@@ -27,7 +27,7 @@ fn an_sdk_is_asked_for_a_full_heartbeat_regularly() {
         node.send(A, light_beat(V1))
     });
 
-    assert_eq!(replies, [RENEWED, RENEWED, FULL_DUE, FULL_DUE, RENEWED, FULL_DUE]);
+    assert_eq!(replies, [RENEWED, RENEWED, FULL_DUE, RENEWED, RENEWED, FULL_DUE]);
 }
 
 #[test]

@@ -147,6 +147,7 @@ fn the_loss_of_session_nodes_postpones_a_deadline_only_once() {
 #[test]
 fn a_heartbeat_that_a_broken_link_has_lost_costs_no_instance_its_health() {
     let mut cluster = silent_for(10_000);
+    cluster.heal(D);
     cluster.cut(D);
     cluster.must_send(D, light_beat(ADDRESS));
 
@@ -155,6 +156,16 @@ fn a_heartbeat_that_a_broken_link_has_lost_costs_no_instance_its_health() {
     cluster.wait(14_000);
     assert_eq!(cluster.listed(), [ADDRESS]);
     cluster.wait(1_000);
+    assert_eq!(cluster.listed(), [UNHEALTHY]);
+}
+
+#[test]
+fn the_first_link_from_a_node_postpones_nothing() {
+    let mut cluster = silent_for(10_000);
+
+    cluster.heal(D);
+
+    cluster.wait(5_000);
     assert_eq!(cluster.listed(), [UNHEALTHY]);
 }
 
@@ -209,7 +220,7 @@ fn planned_moves_keep_the_deadlines() {
 
 #[test]
 fn a_heartbeat_that_meets_a_planned_move_reaches_the_new_owner() {
-    let mut cluster = silent_for(12_000);
+    let mut cluster = silent_for(10_000);
     cluster.delayed.insert((D, A));
     let call = cluster.start(D, light_beat(ADDRESS));
 

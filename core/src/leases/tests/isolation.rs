@@ -444,3 +444,17 @@ fn a_delayed_write_does_not_replace_a_later_one_that_an_isolated_node_has_held()
 
     assert_all_show(&mut cluster, &[V2, "one"]);
 }
+
+#[test]
+fn a_held_registration_follows_an_earlier_deregistration_also_after_a_planned_move() {
+    let mut cluster = with_cut_off(&[D]);
+    remove(&mut cluster, D);
+    cluster.must_send(A, deregister(V1));
+    cluster.wait(5_000);
+    cluster.must_send(D, register(V2));
+    cluster.hand_over();
+
+    cluster.heal(D);
+
+    assert_all_show(&mut cluster, &[V2, "one"]);
+}

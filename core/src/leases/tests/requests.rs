@@ -136,7 +136,7 @@ fn an_address_has_one_instance_whichever_cluster_a_request_names() {
         assert_eq!(cluster.take_removals(), [Cause::Replaced]);
 
         cluster.wait(20_000);
-        assert_eq!(cluster.send(A, full_beat(EAST)), FULL_DUE);
+        assert_eq!(cluster.send(A, full_beat(EAST)), RENEWED);
         cluster.wait(10_000);
         assert_eq!(cluster.listed(), [WEST]);
 

@@ -30,11 +30,8 @@ pub(super) async fn put(
     let request = LeaseRequest::put_provider(service, provider, value, ttl);
     let reply = gateway.lease(caller, *client, request).await;
     let is_renewal = matches!(reply, Ok(LeaseReply::Renewed { .. }));
-    gateway.auth.request_counts.add(if is_renewal {
-        RequestKind::Heartbeat
-    } else {
-        RequestKind::Publish
-    });
+    let kind = if is_renewal { RequestKind::Heartbeat } else { RequestKind::Publish };
+    gateway.auth.request_counts.add(kind);
     reply?;
     if is_renewal {
         gateway.refuse_if_moving()?;

@@ -233,7 +233,8 @@ impl FrameReader<'_> {
         }
         let latest = self.input.difference(&mut self.context.lease_date)?;
         let ended = latest.wrapping_sub(self.input.number()?);
-        Some(SlotDates { latest: LeaseDate(latest), ended: LeaseDate(ended) })
+        let ended_age_s = self.input.number()?;
+        Some(SlotDates { latest: LeaseDate(latest), ended: LeaseDate(ended), ended_age_s })
     }
 
     fn of_lease<T: serde::de::DeserializeOwned>(&mut self) -> Option<T> {

@@ -226,6 +226,7 @@ impl PayloadWriter<'_> {
         if dates != SlotDates::default() {
             write_difference(dates.latest.0, &mut self.context.lease_date, self.out);
             write_number(dates.latest.0.wrapping_sub(dates.ended.0), self.out);
+            write_number(dates.ended_age_s, self.out);
         }
     }
 

@@ -113,7 +113,8 @@ impl Generator {
     }
 
     fn dates(&mut self) -> SlotDates {
-        SlotDates { latest: LeaseDate(self.number()), ended: LeaseDate(self.number()) }
+        let (latest, ended) = (LeaseDate(self.number()), LeaseDate(self.number()));
+        SlotDates { latest, ended, ended_age_s: self.number() }
     }
 
     fn timers(&mut self) -> LeaseTimers {
@@ -137,7 +138,8 @@ impl Generator {
             timers: self.timers(),
             is_healthy: self.below(2) == 0,
             left: TimeLeft::until(Instant(self.below(1 << 40)), Instant(0)),
-            held: (self.below(2) == 0).then_some((Duration::from_secs(9), LeaseDate(7))),
+            age: Duration::from_secs(9),
+            held_over: (self.below(2) == 0).then_some(LeaseDate(7)),
         })
     }
 
@@ -372,9 +374,10 @@ fn a_control_message_takes_a_few_bytes() {
 }
 
 #[test]
-fn the_dates_that_follow_earlier_ones_take_two_more_bytes_than_none() {
+fn the_dates_that_follow_earlier_ones_take_three_more_bytes_than_none() {
     let start = LeaseDate::start_of(Epoch::first_of(3));
-    let dates = |count| SlotDates { latest: LeaseDate(start.0 + count), ended: start };
+    let dates =
+        |count| SlotDates { latest: LeaseDate(start.0 + count), ended: start, ended_age_s: 9 };
     let mut encoder = PeerEncoder::default();
 
     let [_, _, without, with] =
@@ -384,7 +387,7 @@ fn the_dates_that_follow_earlier_ones_take_two_more_bytes_than_none() {
             encode_frame(&mut encoder, &[message(7, PeerPayload::ToReplica(entries))]).len()
         });
 
-    assert_eq!(with, without + 2);
+    assert_eq!(with, without + 3);
 }
 
 #[test]
