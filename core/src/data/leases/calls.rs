@@ -178,7 +178,10 @@ impl<T: Topology> LeaseWriter<'_, T> {
         let admitted = self.admit(write, &mut lease, &claim, before);
         admitted.inspect_err(|_| self.state.release_if_unused(now.monotonic, service))?;
         if key.1.is_instance() {
-            lease.descriptions = self.take_descriptions(&key, previous.as_ref(), Some(&claim));
+            // A slow link can reverse two held writes, so the replaced one may be the client's latest.
+            let was_held = self.state.leases.get(&key).is_some_and(|it| it.held_over.is_some());
+            let next = before.filter(|_| was_held && write.is_held()).or(Some(&claim));
+            lease.descriptions = self.take_descriptions(&key, previous.as_ref(), next);
             // A heartbeat describes what its client has last registered.
             lease.descriptions.earlier.retain(|_| !call.action.is_heartbeat());
             claim.registered = lease.descriptions.stored_in(claim.registered);

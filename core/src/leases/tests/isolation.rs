@@ -458,3 +458,19 @@ fn a_held_registration_follows_an_earlier_deregistration_also_after_a_planned_mo
 
     assert_all_show(&mut cluster, &[V2, "one"]);
 }
+
+#[test]
+fn a_heartbeat_restores_a_held_registration_that_a_delayed_earlier_one_has_replaced() {
+    let mut cluster = with_cut_off(&[C, D]);
+    cluster.must_send(C, register(V1));
+    cluster.wait(1_000);
+    cluster.must_send(D, register(V2));
+    cluster.delayed.insert((C, A));
+    [C, D].into_iter().for_each(|node| cluster.heal(node));
+    cluster.wait(5_000);
+    cluster.release();
+
+    [light_beat(V2), full_beat(V2)].into_iter().for_each(|it| cluster.must_send(A, it));
+
+    assert_all_show(&mut cluster, &[V2, "one"]);
+}
