@@ -86,7 +86,7 @@ impl RenewalConditions {
     /// Gives a lease the time that an outage or the loss of a node has taken from its client. If it `is_blocked`, its renewals
     /// do not reach this shard.
     fn postpone(&self, now: Instant, lease: &mut Lease, is_blocked: bool) {
-        let timeout = first_timeout(lease.timers, lease.is_healthy);
+        let (timeout, missed) = (first_timeout(lease.timers, lease.is_healthy), lease.deadline);
         if is_blocked {
             lease.extend_to(now + GRACE);
         }
@@ -97,7 +97,7 @@ impl RenewalConditions {
         }
         // Only once, because a node that keeps failing must not keep a dead client listed.
         let is_split = self.may_be_split && lease.timers.unhealthy_after.is_none();
-        if let Some(lost_at) = self.lost_at.max(is_split.then_some(lease.deadline))
+        if let Some(lost_at) = self.lost_at.max(is_split.then_some(missed))
             && lease.is_healthy
             && !lease.is_extended
             && lease.deadline < lost_at + timeout.min(GRACE)

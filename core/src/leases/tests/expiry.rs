@@ -348,3 +348,17 @@ fn a_removed_node_that_sends_its_clients_away_refuses_a_write_at_once() {
 
     assert_eq!(cluster.response(call), Some(Err(RefusalKind::Unavailable)));
 }
+
+#[test]
+fn a_split_that_ends_while_a_provider_has_time_for_another_reason_adds_none() {
+    let mut cluster = TestCluster::new();
+    cluster.node(A).engine.data_mut().renewal_conditions().may_be_split = true;
+    cluster.must_send(A, put("one", 20));
+    cluster.wait(19_000);
+    cluster.node(A).engine.on_stall(Duration::from_secs(2));
+    cluster.wait(10_000);
+
+    cluster.node(A).engine.data_mut().renewal_conditions().may_be_split = false;
+
+    cluster.assert_changes_after(10_000, &[]);
+}

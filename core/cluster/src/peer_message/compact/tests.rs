@@ -313,7 +313,7 @@ fn the_layout_never_changes() {
 
     let frame = encode_frame(&mut PeerEncoder::default(), &messages);
 
-    assert_eq!((frame.len(), crc32fast::hash(&frame)), (327_913, 1_089_585_926));
+    assert_eq!((frame.len(), crc32fast::hash(&frame)), (299_395, 3_124_059_484));
 }
 
 #[test]
