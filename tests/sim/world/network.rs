@@ -15,7 +15,7 @@ use super::NODES_MAX;
 use super::nodes::SimWorld;
 
 /// The silence after which a link is closed.
-pub(super) const SILENCE: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(3);
+const SILENCE: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(3);
 
 /// The links that a partition affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

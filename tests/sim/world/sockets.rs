@@ -80,9 +80,10 @@ impl SimWorld {
     /// nodes may try another.
     fn open(&mut self, only_node: Option<usize>) -> Option<ClusterConnection> {
         let node = only_node.unwrap_or_else(|| self.random.index(self.processes.len()));
+        let is_ready = |it: &SimProcess| it.accepts_clients() && it.ready_since.is_some();
         let is_preferred = only_node.is_some()
-            || self.processes[node].as_ref().is_some_and(SimProcess::is_preferred)
-            || !self.processes.iter().flatten().any(SimProcess::is_preferred);
+            || self.processes[node].as_ref().is_some_and(is_ready)
+            || !self.processes.iter().flatten().any(is_ready);
         let has_outage = self.scenario.outage.is_some() || self.outage.is_active();
         if !is_preferred && (has_outage || self.random.chance(500)) {
             return None;
@@ -159,11 +160,10 @@ impl SimWorld {
         }
     }
 
-    /// Until a majority has a ready node, a client that an isolated node sends away may only reach another
-    /// isolated node. Its grace period then ends before an owner hears of it.
+    /// Without a majority, a client that an isolated node sends away may only reach another isolated
+    /// node. Its grace period then ends before an owner hears of it.
     fn note_if_sent_nowhere(&mut self, wire: ClusterConnection) {
-        let has_ready_node = self.processes.iter().flatten().any(SimProcess::is_preferred);
-        let is_hopeless = (self.meta.leader.is_none() || !has_ready_node)
+        let is_hopeless = self.meta.leader.is_none()
             && self.process(wire.node).control().membership.is_isolated();
         let mut clients = self.clients.iter_mut();
         if let Some(client) = clients.find(|it| is_hopeless && it.connection == Some(wire)) {
@@ -311,11 +311,4 @@ pub(super) fn request_event(
 ) -> session::Event {
     let reply_to = ReplyTo { protocol: bolt::Protocol::V1, codec: 1, request_id, one_way: false };
     session::Event::Request { connect_id, reply_to, request }
-}
-
-impl SimProcess {
-    /// Whether clients try it first.
-    fn is_preferred(&self) -> bool {
-        self.accepts_clients() && self.ready_since.is_some()
-    }
 }

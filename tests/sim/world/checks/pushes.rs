@@ -115,10 +115,7 @@ impl SimWorld {
             self.exemptions.lost_versions.insert(pushed.datum_version());
             return Ok(());
         }
-        let is_survivor = matches!(
-            self.outage.active_kind(),
-            Some(OutageKind::LostMajority | OutageKind::LeaderWithoutMajority)
-        );
+        let is_survivor = self.outage.is_at(self.outage.victim, OutageKind::LostMajority);
         self.check_durable(service, pushed, is_survivor && !self.outage.second.has_struck)?;
         self.check_owners_list(subscriber, service, pushed)
     }

@@ -43,24 +43,8 @@ pub(super) struct FleetChecks {
     due_at: Instant,
     /// The node that the last fault of a drill has hit.
     pub(super) drilled_node: Option<usize>,
-    latest_in_history: BTreeMap<usize, HistoryTail>,
-}
-
-/// The latest entry of an application in the history.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct HistoryTail {
-    version: Option<i64>,
-    is_removal: bool,
-    is_copy: bool,
-}
-
-impl HistoryTail {
-    /// Whether a replica has this from an owner whose successor wrote `other`. Nobody has confirmed or pushed such a change, so the
-    /// successor's versions can be lower. The lowest three bits of a version are those of its epoch.
-    fn is_superseded_by(self, other: Self) -> bool {
-        let lead = self.version.zip(other.version).map(|(own, other)| own - other);
-        self.is_copy && lead.is_some_and(|it| (1..2_000 << 15).contains(&it) && it % 8 == 7)
-    }
+    /// The version of each application's latest entry in the history, and whether it is a removal.
+    latest_in_history: BTreeMap<usize, (Option<i64>, bool)>,
 }
 
 impl SimWorld {
@@ -294,11 +278,7 @@ impl SimWorld {
             let (provider, is_removal) =
                 (&self.fleet.apps[app].provider, entry.change == Change::Removed);
             let latest = self.fleet.checks.latest_in_history.entry(app).or_default();
-            let next = HistoryTail { version: entry.version, is_removal, is_copy: entry.is_copy };
-            if !next.is_superseded_by(*latest) && (latest.is_superseded_by(next) || next > *latest)
-            {
-                *latest = next;
-            }
+            *latest = (entry.version, is_removal).max(*latest);
             let is_possible = match entry.cause {
                 Cause::Deregistered => provider.deregistered_at.is_some(),
                 cause => {
@@ -421,7 +401,7 @@ impl SimWorld {
                 || self.is_excused(app, lag)
                 || self.exempts(Exemption::PythonRedo, is_new);
         }
-        let is_removed = self.fleet.checks.latest_in_history.get(&app).map(|it| &it.is_removal);
+        let is_removed = self.fleet.checks.latest_in_history.get(&app).map(|it| &it.1);
         match (provider.intent, SDKS[app]) {
             (Intent::Registered, _) => {
                 shown == Some(provider.revision)

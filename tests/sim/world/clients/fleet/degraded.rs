@@ -3,16 +3,12 @@
 //! Such a node cannot know what has changed elsewhere. But it must have each living instance that was listed
 //! before the outage, wherever its client has moved since.
 
-use std::ops::Range;
 use std::time::Duration;
-
-use rollcall_protocol::machine::Instant;
 
 use super::SDKS;
 use super::lists::InstanceList;
 use crate::world::NEVER;
 use crate::world::checks::exemption_tally::Exemption;
-use crate::world::network::SILENCE;
 use crate::world::nodes::{SimWorld, node_index};
 use crate::world::scenario::OutageKind;
 
@@ -45,7 +41,7 @@ impl SimWorld {
         for (app, provider) in self.fleet.apps.iter().map(|it| &it.provider).enumerate() {
             let must_stay = provider.service == list.service
                 && provider.is_wanted()
-                && provider.listed_at.is_some_and(|at| self.has_spread(node, at));
+                && provider.listed_at.is_some_and(|at| at + SPREAD_TIME < self.outage.began_at);
             if must_stay
                 && list.healthy(app).is_none()
                 && !self.is_excused(app, Duration::ZERO)
@@ -59,18 +55,6 @@ impl SimWorld {
             }
         }
         Ok(())
-    }
-
-    /// Whether what was listed at this time has reached a node before the outage. A link to it may have been down all along.
-    fn has_spread(&self, node: usize, listed_at: Instant) -> bool {
-        let (spread_at, began_at) = (listed_at + SPREAD_TIME, self.outage.began_at);
-        let was_down = |([_, to], down): &([usize; 2], Range<Instant>)| {
-            *to == node
-                && down.start < spread_at + SILENCE
-                && began_at < down.end + SPREAD_TIME
-                && down.end <= began_at
-        };
-        spread_at < began_at && !self.exemptions.link_outages.iter().any(was_down)
     }
 
     /// Whether a node has a link to a replica of a list. An owner without its first replica may have to withhold it.
